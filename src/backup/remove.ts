@@ -19,6 +19,7 @@ import {
 import { choosePruned, dependentsOf, type Needed, type Policy, type Pruning } from './prune.ts';
 import type { SystemFolder } from './repository.ts';
 import type { Held } from './store.ts';
+import { isFormer } from './succession.ts';
 
 export interface Removed {
   backups: string[];
@@ -121,7 +122,13 @@ export function removeBackup(
     await removal.backups([label]);
     const rest = infos.filter((one) => one.label !== label);
     const areKnown = unreadable.length === 1 - named.length;
-    const segments = areKnown ? await removal.walBefore(rest, ALL) : [];
+    // The WAL of a system that an upgrade has replaced is of no use without a backup.
+    const isLast = rest.length === 0 && named.length === 1 && (await isFormer(system));
+    const segments = !areKnown
+      ? []
+      : isLast
+        ? await removal.wal(named, (name) => startOf(name, named[0]!.segmentSize) !== null)
+        : await removal.walBefore(rest, ALL);
     const isGone = (point: string): boolean => point === named[0]?.sharded?.point;
     const ofParts = await removeParts(datanodes, isGone, { ...options, policy: ALL });
     return { backups: [label], segments: [...segments, ...ofParts], needed: [], kept: [] };

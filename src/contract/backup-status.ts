@@ -8,6 +8,7 @@ import {
   number,
   numberOrNull,
   objectOf,
+  optional,
   text,
   textOrNull,
   word,
@@ -28,5 +29,6 @@ export const backupStatus = objectOf<BackupStatus>({
     objectOf<Part<'test'>>({ backup: text, startedAt: text, tookMs: number, failure: textOrNull }),
   ),
   nextTest: textOrNull,
+  ofOtherVersions: optional(number),
   errors: list(objectOf<Part<'errors'>[number]>({ task: word(), error: errorReport })),
 });

@@ -30,6 +30,7 @@ import {
   textOrNull,
   texts,
 } from './schema.ts';
+import { successions } from './upgrade.ts';
 
 /**
  * pgorbit-backups.json, which marks a repository. Only an encrypted one has version 2, with the
@@ -153,6 +154,12 @@ export const PRUNED = format({
 export const COMPLETE = format({ version: 1, schema: object({ at: number, ...positionFields }) });
 export type Complete = Decoded<typeof COMPLETE>;
 
+/** succession.json in a repository: the major upgrades and rollbacks of a group. */
+export const SUCCESSIONS = format({
+  version: 1,
+  schema: object({ format: oneOf(1), successions }),
+});
+
 /**
  * The right to hold a lock, which a cluster grants to one of its hosts at a time. A process with a
  * higher epoch takes the lock from a holder with a lower epoch, even if that holder is running.
@@ -209,6 +216,7 @@ export const ARCHIVER_FILE = format({
     account,
     /** Requirements for TLS connections to sources on other machines. */
     remoteTls: optional(remoteTls),
+    successions: optional(successions),
   }),
 });
 export type ArchiverFile = Decoded<typeof ARCHIVER_FILE>;

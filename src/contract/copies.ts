@@ -11,10 +11,12 @@ import {
   object,
   objectOf,
   oneOf,
+  optional,
   text,
   textOrNull,
   texts,
 } from './schema.ts';
+import { engine } from './spec.ts';
 
 /** How far WAL was replayed, and the time of the last transaction in it, if it had one. */
 const point = nullable(object({ lsn: text, time: textOrNull }));
@@ -78,6 +80,8 @@ export const BRANCH = format({
         notes: texts,
       }),
     ),
+    /** The engine that its group had when the data were made. */
+    engine: optional(engine),
     /** The roles that have got a password. */
     roles: texts,
     error: errorOrNull,

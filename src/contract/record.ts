@@ -30,7 +30,7 @@ import {
   variants,
   word,
 } from './schema.ts';
-import { lastUpgrade, upgradedData } from './upgrade.ts';
+import { successions, lastUpgrade, upgradedData } from './upgrade.ts';
 import { engine, role } from './spec.ts';
 
 const predecessors = list(objectOf<Predecessor>({ member: text, host: text, onlyFollowed: flag }));
@@ -189,6 +189,8 @@ export const GROUP_RECORD = format({
         begun: boolean,
         attempts: number,
         sources: list(endpoint),
+        successions: optional(successions),
+        needsBackup: flag,
       }),
     ),
     operation: nullable(operation),

@@ -4,11 +4,12 @@ import type {
   FinishReport,
   LastUpgrade,
   Rehearsal,
+  Succession,
   UpgradedData,
   UpgradeNote,
   UpgradeStatus,
 } from '../model/upgrade.ts';
-import { boolean, flag, list, number, objectOf, optional, text } from './schema.ts';
+import { boolean, flag, list, nullable, number, object, objectOf, optional, text, textOrNull } from './schema.ts';
 import { engine } from './spec.ts';
 
 export const upgradedData = objectOf<UpgradedData>({
@@ -43,3 +44,13 @@ export const lastUpgrade = objectOf<LastUpgrade>({
 export const finishReport = objectOf<FinishReport>({ number, doing: text, done: flag });
 
 export const upgradeStatus = objectOf<UpgradeStatus>({ unfinished: boolean, doing: text });
+
+export const successions = list(
+  objectOf<Succession>({
+    from: text,
+    to: text,
+    at: number,
+    end: nullable(object({ timeline: number, lsn: text })),
+    start: textOrNull,
+  }),
+);

@@ -17,6 +17,8 @@ export interface BackupSurvey {
   /** The last test restore. `failure` is null if it has passed. */
   test: { backup: string; startedAt: string; tookMs: number; failure: string | null } | null;
   nextTest: string | null;
+  /** How many backups are from before a major upgrade or its rollback. Retention leaves them. */
+  ofOtherVersions?: number;
 }
 
 export interface BackupStatus extends BackupSurvey {

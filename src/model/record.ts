@@ -4,7 +4,7 @@
 import type { ErrorReport } from '../system/errors.ts';
 import type { Abandoned, ReplacedData, Restore } from './restore.ts';
 import type { EngineSpec, Role } from './spec.ts';
-import type { LastUpgrade, Purpose, UpgradedData } from './upgrade.ts';
+import type { Succession, LastUpgrade, Purpose, UpgradedData } from './upgrade.ts';
 
 /** Where a member's PostgreSQL listens. */
 export interface Endpoint {
@@ -368,6 +368,10 @@ export interface ArchiveRecord {
    * and has the WAL that comes next.
    */
   sources: Endpoint[];
+  /** The last changes of the database system since WAL is archived to `to`, from old to new. */
+  successions?: Succession[];
+  /** Present from such a change until a backup leads to the present. */
+  needsBackup?: true;
 }
 
 export interface GroupRecord {

@@ -86,3 +86,16 @@ export interface UpgradeStatus {
   /** The present step of that work; empty when it has ended. */
   doing: string;
 }
+
+/** A change of a group's database system, by a major upgrade or its rollback. */
+export interface Succession {
+  /** The system identifiers. */
+  from: string;
+  to: string;
+  /** Milliseconds since 1970. Neither system accepted writes at this time. */
+  at: number;
+  /** Where the WAL of `from` ends; null unless its primary was shut down cleanly. */
+  end: { timeline: number; lsn: string } | null;
+  /** Where the WAL of `to` begins; null if that system has run before. */
+  start: string | null;
+}

@@ -9,7 +9,8 @@ import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
 import type { BackupStatus, BackupSurvey, BackupTask } from '../../model/backups.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import type { PageCheck } from '../../model/report.ts';
-import type { SecretsDocument } from '../../model/spec.ts';
+import type { BackupSettings, SecretsDocument } from '../../model/spec.ts';
+import { engineOf } from '../../model/upgrade.ts';
 import type { ErrorReport } from '../../system/errors.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { Bell, sleep, type Lifecycle } from '../../system/lifecycle.ts';
@@ -21,6 +22,8 @@ export interface ScheduleOrders extends KnownCluster {
   call: 'schedule';
   group: string;
   systemIdentifier: string;
+  /** See `ArchiveRecord.needsBackup`. */
+  needsBackup: boolean;
   /** The tasks that must not begin now. */
   held: BackupTask[];
   /** How many backups in a row have failed. */
@@ -43,6 +46,7 @@ export interface Assignment {
   document: ClusterDocument;
   secrets: SecretsDocument;
   systemIdentifier: string;
+  needsBackup: boolean;
 }
 
 /** Null unless this host is to run the group's schedule. A standby site has none. */
@@ -56,10 +60,26 @@ export function assignmentOf(
   if (record?.systemIdentifier == null || record.standbySite === true || document.stopped)
     return null;
   const { archive, group, systemIdentifier } = record;
-  return archive?.host === host && archive.to === document.spec.groups[group]?.backup?.to
-    ? { document, secrets, systemIdentifier }
-    : null;
+  const own = document.spec.groups[group];
+  if (archive?.host !== host || own === undefined) return null;
+  const needsBackup = archive.needsBackup === true;
+  const backup = own.backup ?? (needsBackup ? { ...UNSCHEDULED, to: archive.to } : undefined);
+  if (backup?.to !== archive.to) return null;
+  const groups = { ...document.spec.groups, [group]: { ...own, backup } };
+  const spec = { ...document.spec, engine: engineOf(document.spec, record), groups };
+  return { document: { ...document, spec }, secrets, systemIdentifier, needsBackup };
 }
+
+/** For the first backup after a major upgrade, if the manifest has only `archive`. */
+const UNSCHEDULED: Omit<BackupSettings, 'to'> = {
+  full: null,
+  incremental: null,
+  timezone: 'UTC',
+  source: 'replica',
+  rate: null,
+  keep: null,
+  verify: null,
+};
 
 export interface BackupRunnerOptions {
   home: string;
@@ -153,8 +173,8 @@ export class BackupRunner {
 
   /** Undefined until the repository has been read, or that has failed. */
   report(): BackupStatus | undefined {
-    if (this.#wanted === null || (this.#known === null && this.#failures.size === 0))
-      return undefined;
+    if (this.#wanted === null || this.#isSuperseded) return undefined;
+    if (this.#known === null && this.#failures.size === 0) return undefined;
     const { survey = UNKNOWN, due = null } = this.#known ?? {};
     const now = Date.now();
     const age = survey.last && Math.max(0, now - Date.parse(survey.last.stoppedAt));

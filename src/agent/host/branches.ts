@@ -8,6 +8,7 @@ import { clearScratch } from '../../backup/copy/scratch.ts';
 import { usedPorts } from '../../decide/cluster/ports.ts';
 import { drawPassword } from '../../engine/accounts.ts';
 import { findEngine, type Engine } from '../../engine/find.ts';
+import { engineOf } from '../../model/upgrade.ts';
 import { accountOn } from '../../members/branch/access.ts';
 import { Branch, readBranch, SUFFIX } from '../../members/branch/branch.ts';
 import type { BranchContext } from '../../members/branch/context.ts';
@@ -34,7 +35,7 @@ const CLEAR_EVERY_MS = 60_000;
 /** The parts of the agent that branches use. */
 export interface BranchNeeds {
   volumes: HostVolumes;
-  members: { engine: Engine | null };
+  members: { engineOf(group: string): Engine | null };
   lastStatus(): StatusDocument | null;
 }
 
@@ -72,8 +73,9 @@ export class HostBranches {
       documents,
       recordOf: (group) => view.groups.get(group)?.record,
       status: () => agent.lastStatus(),
-      engine: async () =>
-        agent.members.engine ?? findEngine(documents().document.spec.engine, options.home),
+      engine: async (group) =>
+        agent.members.engineOf(group) ??
+        findEngine(engineOf(documents().document.spec, view.groups.get(group)?.record), options.home),
       openVolume: (name) => agent.volumes.open(name),
     };
     this.#log = log;

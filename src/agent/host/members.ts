@@ -210,6 +210,8 @@ export class HostMembers {
     for (const { name, archive } of groups) {
       if (archive?.timeline != null && archive.lsn !== null)
         this.#archived.set(name, { timeline: archive.timeline, lsn: archive.lsn });
+      // After a major upgrade, the former position is that of another database system.
+      else this.#archived.delete(name);
     }
   }
 

@@ -405,6 +405,7 @@ export class Decider {
     const input: DecisionInput = {
       spec: group,
       engine: spec.engine,
+      date: Date.now(),
       record,
       seen: this.seen(group.name),
       now: this.#options.clock.now(),

@@ -164,7 +164,10 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
   const reports = new Map(Object.keys(record?.members ?? {}).map((name) => [name, reportOf(name)]));
   const archiver = input.archive?.(spec.name) ?? null;
   const archive = archiveStatus(spec, record, archiver, primary);
-  const backups = spec.backup && archiver?.backups;
+  // After a major upgrade, a report of an earlier epoch is about the former database system.
+  const isAssigned = archiver?.epoch === record?.archive?.epoch;
+  const backups =
+    isAssigned && (spec.backup || record?.archive?.needsBackup) ? archiver?.backups : undefined;
   // A router needs pgorbit's roles and views, which the copy of a foreign server lacks.
   const routers =
     (input.adoption?.phase ?? 'promoting') === 'promoting' ? routersOf(input, spec) : [];

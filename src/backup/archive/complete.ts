@@ -63,12 +63,12 @@ export function watchComplete(
     const lsn = parseLsn(seen.lsn);
     while (!life.stopping && writer.timeline === seen.timeline && writer.flushed < lsn)
       await sleep(LOOK_MS, life.signal);
-    if (!life.stopping && writer.timeline === seen.timeline) await write(system, seen);
+    if (!life.stopping && writer.timeline === seen.timeline) await writeComplete(system, seen);
   });
   return life;
 }
 
-const write = (system: SystemFolder, complete: Complete): Promise<void> =>
+export const writeComplete = (system: SystemFolder, complete: Complete): Promise<void> =>
   system.store.put(system.key(FILE), Buffer.from(`${JSON.stringify(complete)}\n`));
 
 /** Null if no primary answers in time. */

@@ -4,10 +4,12 @@
  */
 import type { ErrorReport } from '../../system/errors.ts';
 import type { ArchiveProgress, ArchiveGap } from '../../model/report.ts';
+import type { Succession } from '../../model/upgrade.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { formatLsn, type Lsn, segmentName, parseLsn } from '../../system/lsn.ts';
 import type { SystemFolder } from '../repository.ts';
 import type { Identity } from '../../wal/receive.ts';
+import { noteSuccessions } from '../succession.ts';
 import type { Store } from '../store.ts';
 import { explain, newestBackupEnd } from './archiver.ts';
 import { holdArchive, type Held, Superseded } from './hold.ts';
@@ -40,6 +42,8 @@ export interface ContinuousOptions {
   open: (make: boolean) => Promise<Store>;
   /** The level at which WAL is compressed. */
   zstd?: number | null | undefined;
+  /** The group's last major upgrades and rollbacks. */
+  successions?: readonly Succession[] | undefined;
   /** The name of the repository in messages. */
   where: string;
   orders: () => ArchiveOrders;
@@ -150,6 +154,7 @@ class Continuous {
         flushMs: this.#store.local('.') === null ? Math.min(flushMs, FLUSH_MS) : flushMs,
         start: this.#missing.start(orders().sources.map(({ member }) => member)),
         open: (identity) => this.#open(identity),
+        first: ({ systemIdentifier }) => this.#firstWal(systemIdentifier),
         wanted: () => newestBackupEnd(this.#archive.system!),
         check: () => this.#archive.held?.check(),
         onStreaming: (from) => {
@@ -168,15 +173,21 @@ class Continuous {
   }
 
   async #open({ systemIdentifier, segmentSize }: Identity): Promise<ArchiveWriter> {
-    const { orders } = this.#options;
+    const { orders, successions = [] } = this.#options;
     const archive = this.#archive;
     if (await archive.lock(this.#store!, systemIdentifier))
       this.#tell({ gap: await readGap(archive.system!) });
     archive.held!.check();
+    await noteSuccessions(archive.system!, successions);
     return archive.newWriter(segmentSize, () => orders().sources, {
       partialMs: orders().flushMs,
       zstd: this.#options.zstd,
     });
+  }
+
+  #firstWal(systemIdentifier: string): WalPoint | null {
+    const { to, start = null } = this.#options.successions?.at(-1) ?? {};
+    return to === systemIdentifier && start !== null ? { timeline: 1, lsn: parseLsn(start) } : null;
   }
 
   #streams(source: string, from: WalPoint): void {

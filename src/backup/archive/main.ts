@@ -83,6 +83,7 @@ async function main(file: string | undefined): Promise<void> {
       group: first.group,
       grant: { clusterId: first.clusterId, epoch: first.epoch },
       where: first.to,
+      successions: first.successions,
       zstd: first.packing?.zstd,
       signal: ending.signal,
       now: Date.now,

@@ -39,6 +39,8 @@ export interface SessionOptions {
   open: (identity: Identity) => Promise<ArchiveWriter>;
   /** Where the newest backup ends. */
   wanted: () => Promise<WalPoint | null>;
+  /** Where the WAL of an upgraded system begins. An empty archive begins there. */
+  first?: (identity: Identity) => WalPoint | null;
   /**
    * Where to begin. `archive`: where the archive ends, even if a newer backup ends later; an empty
    * archive begins as with `backup`. `backup` (the default): where the archive or the newest backup
@@ -165,7 +167,8 @@ async function startOf(
   const size = writer.segmentSize;
   const newest = writer.end();
   const now = { timeline: identity.timeline, lsn: segmentStart(identity.position, size) };
-  const at = (await wantedStart(options, writer.end(history))) ?? now;
+  const end = writer.end(history) ?? options.first?.(identity) ?? null;
+  const at = (await wantedStart(options, end)) ?? now;
   if (identity.timeline < Math.max(at.timeline, newest?.timeline ?? 0)) {
     throw new PgorbitError(
       'unsafe',

@@ -36,7 +36,7 @@ export function remove(command: Command): void {
       options.keep === undefined ? null : parseCount(options.keep, '--keep', 1, 1_000_000);
     const { progress, signal, out } = context;
     const dryRun = options.dryRun === true;
-    const system = await findSystem(context, options);
+    const system = await findSystem(context, options, label);
     const onProgress = (done: number, total: number): void =>
       progress.detail(`${done} of ${total} WAL segments`);
     const how = { dryRun, signal, onProgress };
@@ -87,7 +87,7 @@ export function pin(command: Command, pinned: boolean): void {
   storedOptions(command.argument('<backup>', 'its name, or latest'));
   command.example(`pgorbit backup ${pinned ? 'pin' : 'unpin'} 20261121T103000Z-full`);
   command.run<StoredOptions>(async (context, [wanted], options) => {
-    const system = await findSystem(context, options);
+    const system = await findSystem(context, options, wanted);
     const label = await labelOf(system, wanted!);
     const changed = await setPinned(system, label, pinned);
     context.out.text(

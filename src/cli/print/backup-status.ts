@@ -30,7 +30,7 @@ const formatAge = (ms: number): string =>
 
 export function renderSchedule(
   { sharding }: Pick<GroupStatus, 'sharding'>,
-  { last, ageMs, restorableFrom, next, overdue, running, test, nextTest, errors }: BackupStatus,
+  { last, ageMs, restorableFrom, next, overdue, running, test, nextTest, errors, ofOtherVersions }: BackupStatus,
   style: Style,
 ): string {
   const backups = [
@@ -59,6 +59,9 @@ export function renderSchedule(
       running !== null && `${RUNNING[running.task]}, since ${timeOf(running.startedAt)}`,
       running?.progress || false,
     ]),
+    ofOtherVersions === undefined
+      ? ''
+      : `  ${style.yellow('!')} retention does not remove the ${ofOtherVersions === 1 ? 'backup' : `${ofOtherVersions} backups`} of another major version (\`pgorbit backup ls\`, \`pgorbit backup rm BACKUP\`)\n`,
     ...errors.map(
       ({ task, error: { message, hint } }) =>
         `  ${style.red('!')} ${TASKS[task]}: ${message}\n${hint === undefined ? '' : `    ${hint}\n`}`,

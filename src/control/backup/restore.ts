@@ -28,7 +28,8 @@ import {
 } from './restoring.ts';
 import { openSelected, type StoredBackup, type StoredOptions } from './stored.ts';
 import { awaitTransactions } from '../shards/restore.ts';
-import { chooseSystem, type SystemFolder } from '../../backup/repository.ts';
+import type { SystemFolder } from '../../backup/repository.ts';
+import { chooseInSuccession, refuseBeforeFirstBackup, refuseOtherSystem } from '../../backup/succession.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { findSharded } from '../shards/stored.ts';
 import type { Marker } from '../../contract/member-files.ts';
@@ -65,7 +66,7 @@ export async function chooseRestore(
       );
     return { parts, target: { kind: 'name', name: parts[0]!.info.sharded!.point } };
   }
-  const system = await chooseSystem(store, whose);
+  const system = await chooseInSuccession(store, whose, wanted, target);
   return { parts: [{ system, info: await backupFor(system, wanted, target) }], target };
 }
 
@@ -78,7 +79,9 @@ export async function backupFor(
   wanted: string,
   target: Target,
 ): Promise<BackupInfo> {
+  await refuseOtherSystem(system, target);
   if (wanted !== 'latest') return system.info(wanted);
+  await refuseBeforeFirstBackup(system);
   const infos: BackupInfo[] = [];
   for (const label of await system.labels()) infos.push(await system.info(label));
   const { histories } = await readTimelines(system, infos);

@@ -8,8 +8,10 @@ import { readCoverage, type Coverage } from '../../backup/coverage.ts';
 import { ifDamaged } from '../../backup/info.ts';
 import { pruneBackups } from '../../backup/remove.ts';
 import { SystemFolder } from '../../backup/repository.ts';
+import { relativesOf } from '../../backup/succession.ts';
 import {
   chooseJob,
+  firstBackup,
   nextBackup,
   nextTest,
   type DueBackup,
@@ -41,7 +43,7 @@ export class Scheduler {
   #task: BackupTask = 'look';
   #running: BackupStatus['running'] = null;
   /** What the repository had when `key` described it. */
-  #known: { key: string; until: number; coverage: Coverage } | null = null;
+  #known: { key: string; until: number; coverage: Coverage; former: SystemFolder[] } | null = null;
   #pruneAt = 0;
   #exposedSince: number | null;
 
@@ -112,17 +114,24 @@ export class Scheduler {
     if (this.#known?.key !== key || Date.now() > this.#known.until) {
       const coverage = await readCoverage(system, sharding !== undefined);
       const mayMend = coverage.isUnsettled || coverage.current.length === 0;
-      this.#known = { key, until: Date.now() + (mayMend ? LOOK_MS.bucket : REVIEW_MS), coverage };
+      const until = Date.now() + (mayMend ? LOOK_MS.bucket : REVIEW_MS);
+      this.#known = { key, until, coverage, former: await relativesOf(system) };
     }
     const { usable, current } = this.#known.coverage;
     const test = await lastTest(system).catch(ifDamaged(null));
     const now = Date.now();
     const taken = usable.map(({ kind, startedAt }) => ({ kind, startedAt: Date.parse(startedAt) }));
     this.#exposedSince = current.length > 0 ? null : (this.#exposedSince ?? now);
-    const due = nextBackup(settings, taken, this.#exposedSince, now);
+    const since = this.#exposedSince;
+    // Only one is taken, even if it does not lead to the present.
+    const isOwed =
+      this.#orders().needsBackup && since !== null && !taken.some((one) => one.startedAt >= since);
+    const due = nextBackup(settings, taken, since, now) ?? (isOwed ? firstBackup(since) : null);
     const testAt = nextTest(settings, taken, test && Date.parse(test.startedAt), now);
     const last = current.at(-1) ?? usable.at(-1);
+    const former = (await Promise.all(this.#known.former.map((one) => one.labels()))).flat();
     const survey = {
+      ...(former.length > 0 && { ofOtherVersions: former.length }),
       last: last
         ? { label: last.label, kind: last.kind, stoppedAt: last.stoppedAt, bytes: last.bytes }
         : null,

@@ -6,6 +6,7 @@ import { ifDamaged } from '../../backup/info.ts';
 import { SystemFolder, systemsOf } from '../../backup/repository.ts';
 import { type Stretch, stretchesOf } from '../../backup/restore/window.ts';
 import type { Store } from '../../backup/store.ts';
+import { relativesOf } from '../../backup/succession.ts';
 import { chainOf } from '../../backup/verify.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 import type { RecoveryWindow, Rehearsal, Restorable, Span } from '../../model/recovery.ts';
@@ -67,9 +68,10 @@ export async function readWindow(
     spans.push({ ...span, backup: way?.info.label ?? null, wal });
   }
   const namesakes = await systemsOf(await SystemFolder.all(store), { cluster, group });
+  const own = new Set([system, ...(await relativesOf(system))].map(({ name }) => name));
   return {
     repository: store.where,
-    selector: namesakes.some(({ name }) => name !== system.name) ? system.name : cluster,
+    selector: namesakes.some(({ name }) => !own.has(name)) ? system.name : cluster,
     readAt,
     backups: restorable,
     spans,

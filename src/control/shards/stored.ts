@@ -2,8 +2,9 @@
  * Finds backups of a sharded cluster. Such a backup consists of parts: one backup of
  * the gtm and one of each datanode. The label of the gtm's part identifies the whole backup.
  */
-import { chooseSystem, SystemFolder, systemsOf, type Whose } from '../../backup/repository.ts';
+import { SystemFolder, systemsOf, type Whose } from '../../backup/repository.ts';
 import type { Store } from '../../backup/store.ts';
+import { chooseInSuccession } from '../../backup/succession.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { labelOf, openSelected, type StoredBackup, type StoredOptions } from '../backup/stored.ts';
 import type { Control } from '../control.ts';
@@ -80,13 +81,13 @@ export async function findBackup(
 ): Promise<{ system: SystemFolder; label: string; datanodes: StoredBackup[] }> {
   const { store, whose } = await openSelected(control, options);
   const [gtm, ...datanodes] = (await findSharded(control, store, whose, wanted)) ?? [];
-  const system = gtm?.system ?? (await chooseSystem(store, whose));
+  const system = gtm?.system ?? (await chooseInSuccession(store, whose, wanted));
   return { system, label: gtm?.info.label ?? (await labelOf(system, wanted)), datanodes };
 }
 
 /** The database system whose backups are meant; for a sharded cluster, that of the gtm. */
-export async function findSystem(control: Control, options: StoredOptions): Promise<SystemFolder> {
+export async function findSystem(control: Control, options: StoredOptions, label?: string): Promise<SystemFolder> {
   const { store, whose } = await openSelected(control, options);
   const [first] = await listSharded(control, store, whose);
-  return first?.[0].system ?? chooseSystem(store, whose);
+  return first?.[0].system ?? chooseInSuccession(store, whose, label);
 }

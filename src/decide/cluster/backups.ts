@@ -59,6 +59,15 @@ export function nextBackup(
   return { kind, at, isUrgent, lateAt: Math.min(at + GRACE_MS, missedAt), missedAt };
 }
 
+/** The full backup that a group without a schedule needs after a major upgrade. */
+export const firstBackup = (exposedSince: number): DueBackup => ({
+  kind: 'full',
+  at: exposedSince,
+  isUrgent: true,
+  lateAt: exposedSince + GRACE_MS,
+  missedAt: Number.MAX_SAFE_INTEGER,
+});
+
 /** When the next test restore is due; null without a schedule or a backup. */
 export function nextTest(
   { verify, timezone }: BackupSettings,

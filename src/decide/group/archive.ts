@@ -3,6 +3,8 @@ import type { ErrorCode } from '../../system/errors.ts';
 import type { ArchiveRecord, Endpoint, MemberRecord } from '../../model/record.ts';
 import type { ArchiveReport } from '../../model/report.ts';
 import type { ArchiveSettings } from '../../model/spec.ts';
+import type { Succession } from '../../model/upgrade.ts';
+import { same } from '../../system/same.ts';
 import { FRESH_MS, isMember, lsnNumber, streams, type Context } from './context.ts';
 import { endpoint } from './goals.ts';
 
@@ -41,7 +43,7 @@ export function archive(context: Context): boolean {
   const before = context.record.archive ?? null;
   const wanted = context.spec.archive;
   const after = wanted === null ? off(before) : assigned(context, wanted, before);
-  if (after === null || JSON.stringify(after) === JSON.stringify(before)) return false;
+  if (after === null || same(after, before)) return false;
   context.change({ archive: after });
   if (after.host !== before?.host || after.epoch !== before.epoch) tell(context, before, after);
   return true;
@@ -66,21 +68,36 @@ function assigned(
   if (choice === null) return before;
   const begun = !moved && (before.begun || report?.lsn != null);
   const sources = chooseSources(context, wanted, before, report);
-  if (before !== null && !moved && choice.host === before.host)
-    return {
-      ...before,
-      begun,
-      attempts: report?.state === 'streaming' ? 0 : before.attempts,
-      sources,
-    };
+  const stays = before !== null && !moved && choice.host === before.host;
+  const kept = report?.state === 'streaming' ? 0 : (before?.attempts ?? 0);
+  const { successions, needsBackup } = moved ? {} : before;
   return {
-    epoch: (before?.epoch ?? 0) + 1,
+    epoch: (before?.epoch ?? 0) + (stays ? 0 : 1),
     host: choice.host,
     to: wanted.to,
     begun,
-    attempts: choice.unusable ? (before?.attempts ?? 0) + 1 : 0,
+    attempts: stays ? kept : choice.unusable ? (before?.attempts ?? 0) + 1 : 0,
     sources,
+    ...(successions && { successions }),
+    ...(needsBackup && report?.backups?.restorableFrom == null && { needsBackup }),
   };
+}
+
+/** How many changes of the database system the record keeps. The repository has all. */
+const SUCCESSIONS_KEPT = 8;
+
+/**
+ * Has the archive continue with another database system. That takes a new epoch, so that no report
+ * about the former system counts any more.
+ */
+export function archiveSuccessor(context: Context, change: Omit<Succession, 'at'>): void {
+  const { archive: before } = context.record;
+  if (before?.host == null) return;
+  const all = [...(before.successions ?? []), { ...change, at: context.input.date ?? 0 }];
+  const successions = all.slice(-SUCCESSIONS_KEPT);
+  context.change({
+    archive: { ...before, epoch: before.epoch + 1, sources: [], successions, needsBackup: true },
+  });
 }
 
 /** The archiver's last report; null unless it matches the currently assigned host and epoch. */

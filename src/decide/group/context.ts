@@ -26,6 +26,8 @@ export interface DecisionInput {
   spec: GroupSpec;
   /** The engine of the manifest. Only major upgrades need it. */
   engine?: EngineSpec;
+  /** Milliseconds since 1970. It is recorded at a major upgrade, and decides nothing. */
+  date?: number;
   record: GroupRecord | null;
   seen: Readonly<Record<string, Seen>>;
   /** In milliseconds, on the decider's monotonic clock. */

@@ -6,6 +6,7 @@ import type { GroupRecord, WalPosition } from '../../model/record.ts';
 import type { Restore } from '../../model/restore.ts';
 import type { DatabaseSystem } from '../../model/upgrade.ts';
 import { same } from '../../system/same.ts';
+import { archiveSuccessor } from './archive.ts';
 import { covers, type Context } from './context.ts';
 import { newestTimeline } from './timelines.ts';
 
@@ -88,6 +89,7 @@ export function changeSystem(
     const { upgraded: _, ...record } = context.record;
     const { systemIdentifier, engine } = source.system;
     context.record = { ...record, systemIdentifier, engine, timelines: [] };
+    archiveSuccessor(context, { from: former.systemIdentifier, to: systemIdentifier, end, start: null });
     return former;
   }
   const { systemIdentifier, newEnd } = prepared?.upgrade ?? {};
@@ -98,6 +100,7 @@ export function changeSystem(
   const old = { systemIdentifier: former.systemIdentifier, ...end };
   const upgraded: GroupRecord['upgraded'] = { number, old, former, newEnd, unfinished: true };
   context.change({ systemIdentifier, engine: source.engine, timelines: [], upgraded });
+  archiveSuccessor(context, { from: former.systemIdentifier, to: systemIdentifier, end, start: newEnd });
   return former;
 }
 

@@ -46,6 +46,7 @@ export function archiverFile({
     ...(spec?.archive?.packing && { packing: spec.archive.packing }),
     account,
     ...(remoteTls && { remoteTls }),
+    ...(archive.successions && { successions: archive.successions }),
     sources: archive.sources.map((source) => ({
       ...source,
       slot: record.members[source.member]?.role === 'logger' ? null : ARCHIVE_SLOT,

@@ -11,6 +11,7 @@ import { cutOff } from '../../backup/copy/cut-off.ts';
 import { BRANCH, type BranchFile } from '../../contract/copies.ts';
 import { decodeText } from '../../contract/format.ts';
 import type { BranchStatus } from '../../model/branch.ts';
+import { engineOf } from '../../model/upgrade.ts';
 import { exists, readText, writeDurably } from '../../system/durable.ts';
 import { hasCode, isFull, PgorbitError, toReport, type ErrorReport } from '../../system/errors.ts';
 import { removeTree } from '../../system/files.ts';
@@ -245,7 +246,9 @@ export class Branch {
     this.#isReady = false;
     if (this.#file.data !== null) onStep('remove the present data');
     await this.#discard();
-    await this.#save({ volume: source.volume, data: null, roles: [] });
+    const { major: version } = await context.engine(this.#file.group);
+    const engine = { ...engineOf(context.documents().document.spec, source.record), version };
+    await this.#save({ volume: source.volume, data: null, roles: [], engine });
     const copy = (this.#copy = this.#copyOn(source.volume));
     const filling = { copy, volume: await this.volume(), onStep, signal };
     const { wal, lsn, ...filled } = await fill(context, this.#file, source, filling);

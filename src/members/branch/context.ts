@@ -17,7 +17,7 @@ export interface BranchContext {
   recordOf(group: string): GroupRecord | undefined;
   /** The newest status; null without a leading agent. */
   status(): StatusDocument | null;
-  engine(): Promise<Engine>;
+  engine(group: string): Promise<Engine>;
   /** Opens a volume of the manifest. */
   openVolume(name: string): Promise<Volume>;
   /** The cluster's certificate authorities, as PEM. */

@@ -8,6 +8,7 @@ import { superuserSettings } from '../../engine/sql.ts';
 import type { BranchData } from '../../model/branch.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
 import type { GroupSpec } from '../../model/spec.ts';
+import { engineOf } from '../../model/upgrade.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { volumeMemberDir } from '../../system/home.ts';
 import { sleep } from '../../system/lifecycle.ts';
@@ -108,7 +109,7 @@ async function serverOf(
 ): Promise<NonNullable<Source['server']>> {
   const { secrets } = context.documents();
   const at = { host, port, remoteTls: remoteTlsOf(serverTls(group.settings), context.ca()) };
-  const settings = superuserSettings((await context.engine()).major);
+  const settings = superuserSettings((await context.engine(group.name)).major);
   return {
     member: name,
     connect: () => new SqlClient({ ...at, ...secrets.agent, settings, connectTimeoutMs: 5_000 }),
@@ -150,7 +151,7 @@ export async function fill(
       keyFile: packing?.keyFile ?? undefined,
       system: `${context.cluster}-${file.group}-${source.record.systemIdentifier}`,
       target,
-      engine: context.documents().document.spec.engine,
+      engine: engineOf(context.documents().document.spec, source.record),
       place: copy.place,
     };
     const { label, lsn } = await restoreInChild(job, onStep, signal);

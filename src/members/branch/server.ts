@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { Copy, CopyStart } from '../../backup/copy/copy.ts';
 import { mayHaveWorkers } from '../../engine/isolation.ts';
 import type { BranchFile } from '../../contract/copies.ts';
-import type { Engine } from '../../engine/find.ts';
+import { findEngine, type Engine } from '../../engine/find.ts';
 import { serverTls, type ServerTls } from '../../engine/server-tls.ts';
 import { SqlSession, superuserSettings } from '../../engine/sql.ts';
 import { listenAddresses } from '../../system/addresses.ts';
@@ -33,13 +33,21 @@ function tlsOf(context: BranchContext, { group }: BranchFile): ServerTls {
   return kind === 'cluster' && isLocal(addressOf(context)) ? 'off' : kind;
 }
 
+/** A branch follows the group's build, but stays behind at a major upgrade. */
+async function engineFor(context: BranchContext, { group, engine }: BranchFile): Promise<Engine> {
+  const present = await context.engine(group);
+  return engine === undefined || engine.version === present.major
+    ? present
+    : findEngine(engine, context.home);
+}
+
 /** Prepares the files that the server reads at its start. */
 export async function startOf(
   context: BranchContext,
   file: BranchFile,
   copy: Copy,
 ): Promise<CopyStart> {
-  const engine = await context.engine();
+  const engine = await engineFor(context, file);
   const tls = tlsOf(context, file);
   await copy.prepare();
   await renewCertificate(context, file, copy);

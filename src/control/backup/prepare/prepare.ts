@@ -6,6 +6,7 @@ import { beginTimeline, type Recovery } from '../../../backup/restore/recover.ts
 import { checkRestorable } from '../../../backup/restore/restore.ts';
 import { settleCopy } from '../../../backup/restore/settle.ts';
 import { parseTarget } from '../../../backup/restore/target.ts';
+import { refuseBeforeFirstBackup, refuseOtherSystem } from '../../../backup/succession.ts';
 import { outlineStored } from '../../../backup/verify.ts';
 import { ARCHIVE_SLOT } from '../../../decide/group/goals.ts';
 import { openDataDirectory } from '../../../engine/data-directory.ts';
@@ -79,11 +80,13 @@ async function fromBackup(
   progress.step('choose a backup');
   const store = await repositoryOf(control, '--from', source.repository, source.options);
   const system = SystemFolder.of(store, cluster, group, systemIdentifier);
+  const target = parseTarget(source.target, source.timeline);
+  await refuseOtherSystem(system, target);
+  await refuseBeforeFirstBackup(system);
   if ((await system.labels()).length === 0)
     throw new PgorbitError('no-such-backup', `${system.path()} holds no backup`, {
       hint: 'only a backup of this very group can be restored in place; `pgorbit restore --as NAME` restores any other',
     });
-  const target = parseTarget(source.target, source.timeline);
   const info = await backupFor(system, source.backup, target);
   const { lineage } = await outlineStored(system, info.label);
   // Backups that can't be read where they are have to be fetched before they are combined.
