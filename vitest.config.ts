@@ -71,6 +71,7 @@ const LONG = [
   'test/lost-wal',
   'test/maintenance',
   'test/major-upgrade-cut',
+  'test/major-upgrade-after',
   'test/majority-lost',
   'test/measurements',
   'test/mishaps',

@@ -37,6 +37,7 @@ import { replaceOutdated } from './host/outdated.ts';
 import { SiteGate } from './site/gate.ts';
 import { SiteKeeper } from './site/keeper.ts';
 import { reportsOf, servicesOf, type Services } from './host/services.ts';
+import { oldestMajor } from './host/engines.ts';
 import { ServerCertificate } from './host/server-certificate.ts';
 import { Standing } from './membership/standing.ts';
 import { HostVolumes } from './host/volumes.ts';
@@ -274,7 +275,7 @@ export class Agent {
       address: () => this.view.cluster?.document.spec.hosts[config.host]?.address ?? null,
       hasRouters: () =>
         Object.values(this.view.cluster?.document.spec.groups ?? {}).some(({ router }) => router),
-      major: () => this.view.cluster?.document.spec.engine.version ?? null,
+      major: () => oldestMajor(this.view),
       certify: (request) => this.#standing.certify(request),
       onChange: () => this.#life.run('using the certificate', () => this.#useCertificate()),
     });

@@ -3,6 +3,7 @@ import { format } from './format.ts';
 import { agentFields, errorOrNull } from './parts.ts';
 import {
   boolean,
+  flag,
   list,
   number,
   numberOrNull,
@@ -22,6 +23,8 @@ const group = object({
   writes: oneOf('open', 'paused', 'closed'),
   primary: textOrNull,
   next: textOrNull,
+  restores: optional(number),
+  isUpgrading: flag,
   members: list(
     object({
       name: text,

@@ -9,7 +9,19 @@ import type {
   UpgradeNote,
   UpgradeStatus,
 } from '../model/upgrade.ts';
-import { boolean, flag, list, nullable, number, object, objectOf, optional, text, textOrNull } from './schema.ts';
+import {
+  boolean,
+  flag,
+  list,
+  nullable,
+  number,
+  object,
+  objectOf,
+  optional,
+  text,
+  textOrNull,
+  texts,
+} from './schema.ts';
 import { engine } from './spec.ts';
 
 export const upgradedData = objectOf<UpgradedData>({
@@ -39,11 +51,21 @@ export const lastUpgrade = objectOf<LastUpgrade>({
   former: databaseSystem,
   newEnd: text,
   unfinished: flag,
+  left: optional(texts),
 });
 
-export const finishReport = objectOf<FinishReport>({ number, doing: text, done: flag });
+export const finishReport = objectOf<FinishReport>({
+  number,
+  doing: text,
+  done: flag,
+  left: optional(texts),
+});
 
-export const upgradeStatus = objectOf<UpgradeStatus>({ unfinished: boolean, doing: text });
+export const upgradeStatus = objectOf<UpgradeStatus>({
+  unfinished: boolean,
+  doing: text,
+  left: texts,
+});
 
 export const successions = list(
   objectOf<Succession>({

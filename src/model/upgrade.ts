@@ -55,6 +55,8 @@ export interface LastUpgrade {
   newEnd: string;
   /** Present until extensions and statistics are up to date. */
   unfinished?: true;
+  /** See `FinishReport.left`. */
+  left?: string[];
 }
 
 /** The engine that a group's data need. */
@@ -78,6 +80,8 @@ export interface FinishReport {
   /** In words for people. */
   doing: string;
   done?: true;
+  /** Once it is done: the statements that have failed and are left to a person, as sentences. */
+  left?: string[];
 }
 
 export interface UpgradeStatus {
@@ -85,6 +89,8 @@ export interface UpgradeStatus {
   unfinished: boolean;
   /** The present step of that work; empty when it has ended. */
   doing: string;
+  /** See `FinishReport.left`. */
+  left: string[];
 }
 
 /** A change of a group's database system, by a major upgrade or its rollback. */

@@ -240,7 +240,7 @@ export const openProbe =
     );
 
 /** While writes are paused there is no primary, so that requests wait. */
-export function serversOf({ writes, members }: GroupTopology): Topology {
+export function serversOf({ writes, members, restores, isUpgrading }: GroupTopology): Topology {
   const addressOf = ({ name, address, port, socketDir }: MemberTopology): ServerAddress => ({
     member: name,
     host: socketDir ?? address,
@@ -254,6 +254,8 @@ export function serversOf({ writes, members }: GroupTopology): Topology {
       .filter(({ role, state, reads }) => role === 'replica' && reads !== false && READS.has(state))
       .map(addressOf),
     isClosed: writes === 'closed',
+    restores,
+    isUpgrading,
   };
 }
 

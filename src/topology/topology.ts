@@ -3,7 +3,7 @@
  * server. An agent derives it from the cluster's documents. Pure.
  */
 import type { ClusterDocument, MemberStatus, StatusDocument } from '../model/api.ts';
-import type { GroupRecord } from '../model/record.ts';
+import type { GroupRecord, MemberRecord } from '../model/record.ts';
 import type { Role } from '../model/spec.ts';
 import { purposeOf } from '../model/upgrade.ts';
 
@@ -32,6 +32,10 @@ export interface GroupTopology {
   primary: string | null;
   /** The member that is about to become the primary, as soon as it is known; otherwise null. */
   next: string | null;
+  /** How often the data were replaced. WAL positions from before and after can't be compared. */
+  restores?: number;
+  /** Present while writes are paused for a major upgrade or its rollback. */
+  isUpgrading?: true;
   members: MemberTopology[];
 }
 
@@ -46,7 +50,10 @@ export interface MemberTopology {
   socketDir: string | null;
   /** The member from which this one has to stream WAL; null if there is none at present. */
   follows: string | null;
-  /** False if the manifest keeps reads away from this replica. Absent otherwise. */
+  /**
+   * False if the manifest keeps reads away from this replica, or if its data are being replaced
+   * together with the primary's. Absent otherwise.
+   */
   reads?: boolean;
   /**
    * What the leading agent last said about the member, up to two seconds late: its state, the WAL
@@ -92,13 +99,22 @@ function groupOf(
   const recorded = record.primary ?? record.promotion?.primary ?? null;
   const primary = record.standbySite === true ? null : (newer?.primary ?? recorded);
   const writes = newer === null ? writesIn(record) : newer.primary === null ? 'paused' : 'open';
+  const { restore, restores } = record;
+  // Reads leave the replicas early, so that those in progress can end before the replicas stop.
+  const isUpgrading =
+    restore !== undefined && restore.step !== 'prepare' && purposeOf(restore.source) !== 'restore';
+  const reads = ({ name, joined }: MemberRecord): boolean =>
+    wanted?.[name]?.reads !== false && !isUpgrading && (joined || restores === undefined);
   return {
     name: record.group,
     term: (newer ?? record).term,
     writes: stopped || record.standbySite === true ? 'closed' : writes,
     primary,
     next: newer === null ? nextOf(record) : null,
-    members: Object.values(record.members).map(({ name, role, host, address, port, goal }) => {
+    ...(restores !== undefined && { restores }),
+    ...(isUpgrading && { isUpgrading }),
+    members: Object.values(record.members).map((member) => {
+      const { name, role, host, address, port, goal } = member;
       const { state, lsn, lagBytes, lagMs } = seen.find((one) => one.name === name) ?? UNKNOWN;
       return {
         name,
@@ -108,7 +124,7 @@ function groupOf(
         port,
         socketDir: socketDirOf(record.group, name),
         follows: goal.kind === 'follow' ? goal.upstream.member : null,
-        ...(wanted?.[name]?.reads === false && { reads: false }),
+        ...(!reads(member) && { reads: false }),
         state,
         lsn,
         lagBytes,

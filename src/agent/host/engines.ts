@@ -1,6 +1,8 @@
 /** The installations of PostgreSQL that this host's members use. During an upgrade there are two. */
 import { buildOf, findEngine, type Engine } from '../../engine/find.ts';
 import type { EngineSpec } from '../../model/spec.ts';
+import { engineOf } from '../../model/upgrade.ts';
+import type { ClusterView } from '../documents.ts';
 
 interface Known {
   spec: EngineSpec;
@@ -52,3 +54,14 @@ export class HostEngines {
 
 const keyOf = (spec: EngineSpec): string =>
   JSON.stringify(Object.entries(spec).sort(([a], [b]) => a.localeCompare(b)));
+
+/** The lowest major version among the groups; null while that is not known. */
+export function oldestMajor({ cluster, groups }: ClusterView): number | null {
+  if (cluster === null) return null;
+  const { spec } = cluster.document;
+  const engines = [
+    spec.engine,
+    ...[...groups.values()].map(({ record }) => engineOf(spec, record)),
+  ];
+  return Math.min(...engines.map(({ version }) => version ?? 0)) || null;
+}

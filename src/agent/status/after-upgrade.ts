@@ -8,9 +8,9 @@ export function upgradeStatus(
   primary: MemberReport | null,
 ): Pick<GroupStatus, 'upgrade'> {
   if (record?.upgraded === undefined) return {};
-  const { unfinished = false, number } = record.upgraded;
+  const { unfinished = false, number, left = [] } = record.upgraded;
   const own = primary?.upgrade?.number === number ? primary.upgrade : undefined;
   return {
-    upgrade: { unfinished, doing: unfinished ? (own?.doing ?? 'wait for the primary') : '' },
+    upgrade: { unfinished, doing: unfinished ? (own?.doing ?? 'wait for the primary') : '', left },
   };
 }

@@ -76,6 +76,7 @@ export function upgradeMajor(control: Control, options: MajorOptions): Promise<M
     const { result } = await carryOut(run, group, action, isWanted, (prepared) =>
       approve(control, prepared, options),
     );
+    if (result.upgrade?.rehearsal) await warnOfWait(run, name, result.upgrade.rehearsal.pauseMs);
     return result.upgrade ?? {};
   });
 }
@@ -186,6 +187,19 @@ async function check(
   for (const { message, hint } of warnings) control.progress.warn(`${message} (${hint})`);
 }
 
+/** A forecast can be too low by a third. */
+async function warnOfWait(
+  { control, cluster }: Run,
+  group: string,
+  pauseMs: number,
+): Promise<void> {
+  const { waitMs = Infinity } = (await cluster.document()).spec.groups[group]?.router ?? {};
+  if (1.5 * pauseMs > waitMs)
+    control.progress.warn(
+      `the routers of group ${group} hold a statement for only ${waitMs / 1000} s, and then answer with an error: raise \`wait\` of \`router\` in the manifest before the upgrade`,
+    );
+}
+
 function approve({ progress }: Control, { upgrade }: PreparedData, options: MajorOptions): void {
   const notes = upgrade?.notes ?? [];
   const lost = notes.filter(({ loses }) => loses).map(({ message }) => `\n  - ${message}`);
@@ -246,6 +260,8 @@ async function awaitRest({ control, cluster, deadline }: Run): Promise<StatusDoc
       ];
     },
   );
+  for (const { upgrade } of status.groups)
+    for (const left of upgrade?.left ?? []) progress.warn(left);
   await withLock(home, cluster.name, 'upgrade', async () => {
     const applied = await readApplied(home, cluster.name);
     const { manifest: text, spec } = await cluster.document();

@@ -81,7 +81,7 @@ function unlessAgain(error: unknown): void {
 }
 
 /** What the group lacks, apart from members that are absent, fail, or are stopped on request. */
-export function awaitedAfterSwitch({ state, reason, members, archive, upgrade }: GroupStatus): string[] {
+export function awaitedAfterSwitch({ state, reason, members, archive }: GroupStatus): string[] {
   if (state === 'down') return [reason];
   const copied = members
     .filter((one) => !['running', 'streaming', 'unknown'].includes(one.state))

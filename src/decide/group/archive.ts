@@ -70,6 +70,7 @@ function assigned(
   const sources = chooseSources(context, wanted, before, report);
   const stays = before !== null && !moved && choice.host === before.host;
   const kept = report?.state === 'streaming' ? 0 : (before?.attempts ?? 0);
+  const isRestorable = report?.lsn != null && report.backups?.restorableFrom != null;
   const { successions, needsBackup } = moved ? {} : before;
   return {
     epoch: (before?.epoch ?? 0) + (stays ? 0 : 1),
@@ -79,7 +80,7 @@ function assigned(
     attempts: stays ? kept : choice.unusable ? (before?.attempts ?? 0) + 1 : 0,
     sources,
     ...(successions && { successions }),
-    ...(needsBackup && report?.backups?.restorableFrom == null && { needsBackup }),
+    ...(needsBackup && !isRestorable && { needsBackup }),
   };
 }
 

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { RestoreAction, RestoreReport } from '../../model/restore.ts';
-import { topologyOf } from '../../topology/topology.ts';
+import { topologyOf, type GroupTopology } from '../../topology/topology.ts';
 import { down, Scene } from './testing/build.ts';
 
 const NEW = { kind: 'postgres', version: 18, bin: '/new' } as const;
@@ -52,7 +52,7 @@ function upgraded(): Scene {
   return scene;
 }
 
-const writes = ({ record }: Scene): string =>
+const topology = ({ record }: Scene): GroupTopology =>
   topologyOf({
     cluster: 'c',
     document: { stopped: false, spec: { groups: {} } } as never,
@@ -60,7 +60,9 @@ const writes = ({ record }: Scene): string =>
     status: null,
     informed: true,
     socketDirOf: () => null,
-  }).groups[0]!.writes;
+  }).groups[0]!;
+
+const writes = (scene: Scene): string => topology(scene).writes;
 
 const expectUnchanged = ({ record }: Scene, why: string): void => {
   expect(record!.results).toMatchObject([{ ok: false, message: expect.stringContaining(why) }]);
@@ -78,6 +80,27 @@ describe('a major upgrade', () => {
       'paused',
       'open',
     ]);
+  });
+
+  it('keeps reads away from a replica from the stop until it has the new data', () => {
+    const joined = upgraded();
+    joined.member('n2').joined = true;
+    const scenes = [asked(), stopping(), switching(), upgraded(), joined];
+    const reads = scenes.map((scene) => topology(scene).members[1]!.reads ?? true);
+    expect(reads).toEqual([true, false, false, false, true]);
+  });
+
+  it('has the new system archived in a new epoch, and wants a backup of it', () => {
+    const scene = stopping();
+    const archive = { to: '/backups', source: null, hosts: null, flushMs: 1_000 };
+    scene.spec = { ...scene.spec, archive };
+    const { epoch } = scene.decide().archive!;
+    scene.report('n1', { ...STOPPED, restore: prepared(END.lsn) }).wait(12_000);
+    expect(scene.record!.archive).toMatchObject({
+      epoch: epoch + 1,
+      needsBackup: true,
+      successions: [{ to: '18000', end: END, start: '0/5000' }],
+    });
   });
 
   it('changes the system, the engine and all incarnations at once', () => {

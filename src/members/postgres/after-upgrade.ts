@@ -12,8 +12,9 @@ import { installViews } from './views/install.ts';
 const RETRY_MS = 2_000;
 /** Each piece of news makes the agent send a report. */
 const PROGRESS_MS = 500;
-/** How many failed statements get an event each. */
-const MOST_EVENTS = 20;
+/** These limit what the group's record keeps about failed statements. */
+const MOST_NAMED = 20;
+const LONGEST_REASON = 300;
 
 /** A part of machine.ts. The views come first: routers need them to check passwords. */
 export async function afterUpgrade(work: AfterUpgrade): Promise<LeftUndone[]> {
@@ -58,10 +59,11 @@ export class Finisher {
     const { signal } = run.aborter;
     for (;;) {
       try {
-        const left = await this.#attempt(run);
+        const left = describe(await this.#attempt(run));
         signal.throwIfAborted();
-        this.#tellLeft(left);
-        run.report = { ...run.report, doing: 'done', done: true };
+        for (const message of left)
+          member.tell({ level: 'warning', kind: 'upgrade-left-undone', message });
+        run.report = { ...run.report, doing: 'done', done: true, ...(left.length > 0 && { left }) };
         return member.environment.progressed();
       } catch (error) {
         signal.throwIfAborted();
@@ -100,16 +102,17 @@ export class Finisher {
       signal.removeEventListener('abort', closeAll);
     }
   }
+}
 
-  #tellLeft(left: readonly LeftUndone[]): void {
-    const messages = left
-      .slice(0, MOST_EVENTS)
-      .map(({ database, sql, why }) => `run \`${sql}\` in database ${database}; it failed: ${why}`);
-    if (left.length > MOST_EVENTS)
-      messages.push(
-        `${left.length - MOST_EVENTS} more statements have failed; the log of ${this.#member.place.member} has them`,
-      );
-    for (const message of messages)
-      this.#member.tell({ level: 'warning', kind: 'upgrade-left-undone', message });
-  }
+function describe(left: readonly LeftUndone[]): string[] {
+  const named = left
+    .slice(0, MOST_NAMED)
+    .map(
+      ({ database, sql, why }) =>
+        `run \`${sql}\` in database ${database}; it has failed: ${why.slice(0, LONGEST_REASON)}`,
+    );
+  const more = left.length - named.length;
+  return more === 0
+    ? named
+    : [...named, `${more} more statements have failed: see \`pgorbit logs\``];
 }

@@ -2,8 +2,9 @@ import { expect, test } from 'vitest';
 import { Outage } from './outage.ts';
 
 function scene() {
-  const world = { now: 0, write: true, read: true };
-  const outage = new Outage({ answers: async (need) => world[need] }, () => world.now);
+  const world = { now: 0, write: true, read: true, upgradeWaitMs: 0 };
+  const answers = async (need: 'write' | 'read') => world[need];
+  const outage = new Outage(Object.assign(world, { answers }), () => world.now);
   const refused = async () => {
     const states = await Promise.all(
       (['write', 'split', 'read'] as const).map((endpoint) =>
@@ -58,4 +59,22 @@ test('neither a missing agent nor an election among the agents refuses anybody',
   outage.hear(false);
   world.now += 2_000;
   expect(await refused()).toEqual([]);
+});
+
+test('holds new clients through a major upgrade for as long as it holds statements', async () => {
+  const { world, outage, refused } = scene();
+  Object.assign(world, { write: false, read: false, upgradeWaitMs: 120_000 });
+  await outage.look();
+  // The new primary is starting.
+  Object.assign(world, { now: 119_000, upgradeWaitMs: 0 });
+  await outage.look();
+  expect(await refused()).toEqual([]);
+  world.now = 120_000;
+  expect(await refused()).toHaveLength(3);
+  world.write = true;
+  await outage.look();
+  world.write = false;
+  await outage.look();
+  world.now += 30_000;
+  expect(await refused()).toHaveLength(3);
 });

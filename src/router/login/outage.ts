@@ -17,14 +17,18 @@ const FAILOVER_MS = 30_000;
  */
 const CUT_OFF_MS = 5_000;
 
+type Watched = Pick<Servers, 'answers' | 'upgradeWaitMs'>;
+
 export class Outage {
-  readonly #servers: Pick<Servers, 'answers'>;
+  readonly #servers: Watched;
   readonly #now: () => number;
   /** Since when no server has answered that can serve the need; null while one does. */
   readonly #since: Record<Need, number | null> = { write: null, read: null };
   #cutOffSince: number | null = null;
+  /** Is longer from the pause of a major upgrade until a primary answers. */
+  #patienceMs = FAILOVER_MS;
 
-  constructor(servers: Pick<Servers, 'answers'>, now = (): number => performance.now()) {
+  constructor(servers: Watched, now = (): number => performance.now()) {
     this.#servers = servers;
     this.#now = now;
   }
@@ -39,7 +43,8 @@ export class Outage {
   }
 
   async look(): Promise<void> {
-    if (await this.#ask('write')) this.#since.read = null;
+    this.#patienceMs = Math.max(this.#patienceMs, this.#servers.upgradeWaitMs);
+    if (await this.#ask('write')) [this.#since.read, this.#patienceMs] = [null, FAILOVER_MS];
     else await this.#ask('read');
   }
 
@@ -53,7 +58,7 @@ export class Outage {
     const need = endpoint !== 'split' ? endpoint : isCutOff ? 'write' : 'read';
     const ms = this.#lasts(this.#since[need]);
     // The server may have come back since the last look.
-    if (ms < (isCutOff ? CUT_OFF_MS : FAILOVER_MS) || (await this.#ask(need))) return;
+    if (ms < (isCutOff ? CUT_OFF_MS : this.#patienceMs) || (await this.#ask(need))) return;
     throw new ClientError(
       '57P03',
       `the router can't reach ${need === 'write' ? 'a primary' : 'a server'}`,

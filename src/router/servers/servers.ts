@@ -30,6 +30,9 @@ export interface Topology {
   replicas: readonly ServerAddress[];
   /** Set if no primary is expected, as on a standby site. */
   isClosed?: boolean;
+  /** As in GroupTopology. */
+  restores?: number | undefined;
+  isUpgrading?: boolean | undefined;
 }
 
 export interface ServersOptions {
@@ -91,6 +94,11 @@ interface Server {
   /** The connections for urgent wishes. */
   reserve: BackendPool;
   probe: Probe;
+  /**
+   * Is added to its WAL positions. After a restore or a rollback, LSNs go back, but what the router
+   * and its sessions remember must still lie before every new position.
+   */
+  base: Lsn;
   /** The server's WAL position at the last poll. */
   position: Lsn;
   /** The age of the oldest WAL of the primary that this server has not replayed. */
@@ -117,6 +125,8 @@ export class Servers {
   readonly #former = new Set<Server>();
   #paused = false;
   #isClosed = false;
+  #isUpgrading = false;
+  #restores = 0;
   #unusedMs: number;
   #connections: number;
   #primary: Server | null = null;
@@ -176,11 +186,14 @@ export class Servers {
   }
 
   /** Uses these servers from now on. */
-  use({ primary, replicas, isClosed = false }: Topology): void {
+  use({ primary, replicas, isClosed = false, restores = 0, isUpgrading = false }: Topology): void {
     this.#isClosed = isClosed;
+    this.#isUpgrading = isUpgrading;
+    if (restores !== this.#restores) this.builtIn = new Set();
+    this.#restores = restores;
     const wanted = new Set<string>();
     const serverOf = (role: string, address: ServerAddress): Server => {
-      const id = idOf(role, address);
+      const id = `${restores} ${idOf(role, address)}`;
       wanted.add(id);
       let server = this.#servers.get(id);
       if (server === undefined) {
@@ -192,6 +205,7 @@ export class Servers {
           probe: new Probe(
             async (signal) => new Backend(await this.#options.probe(address, signal)),
           ),
+          base: BigInt(restores) << 64n,
           position: 0n,
           lagMs: 0,
           answers: true,
@@ -291,6 +305,11 @@ export class Servers {
     return !this.#isClosed;
   }
 
+  /** How long clients are held for the major upgrade in progress; 0 if there is none. */
+  get upgradeWaitMs(): number {
+    return this.#isUpgrading ? this.#options.waitMs : 0;
+  }
+
   get isPaused(): boolean {
     return this.#paused;
   }
@@ -339,8 +358,8 @@ export class Servers {
   async position(): Promise<Lsn> {
     const until = performance.now() + this.#options.waitMs;
     do {
-      const position = await this.#primary?.probe.position().catch(() => undefined);
-      if (position !== undefined) return position;
+      const position = this.#primary && (await positionOf(this.#primary).catch(() => null));
+      if (position !== null) return position;
       await this.#change(RETRY_MS);
     } while (this.#mayWait(until));
     throw this.#noServer();
@@ -433,7 +452,7 @@ export class Servers {
 
   async #update(server: Server): Promise<void> {
     try {
-      server.position = await server.probe.position();
+      server.position = await positionOf(server);
       server.answers = true;
     } catch {
       server.answers = false;
@@ -469,6 +488,9 @@ export class Servers {
   #noServer(): ClientError {
     return new ClientError('57P03', 'no server is available', {
       detail: `The router ${this.#paused ? 'is paused, and ' : ''}waited ${this.#options.waitMs / 1000} s.`,
+      ...(this.#isUpgrading && {
+        hint: 'The major version of PostgreSQL is being changed. Nothing was executed: try again.',
+      }),
     });
   }
 
@@ -485,6 +507,8 @@ export class Servers {
     });
   }
 }
+
+const positionOf = async ({ base, probe }: Server): Promise<Lsn> => base + (await probe.position());
 
 /** How far #history reaches back, unless maxLagMs is longer. */
 const HISTORY_MS = 60_000;

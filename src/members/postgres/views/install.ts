@@ -105,10 +105,11 @@ export async function installViews(
 ): Promise<InstallFailure[]> {
   const databases = await within(connect('postgres'), (sql) =>
     sql.query<{ oid: number; name: string; open: boolean | null }>(
-      // A limit of -2 means that DROP DATABASE was interrupted.
+      // A limit of -2 means that DROP DATABASE was interrupted. Routers wait for `postgres`.
       `select d.oid, d.datname as name,
         pg_catalog.has_database_privilege(pg_catalog.to_regrole('pgorbit_monitor')::pg_catalog.oid, d.oid, 'connect') as open
-      from pg_catalog.pg_database d where d.datallowconn and d.datconnlimit ${NE} -2 and not pg_catalog.pg_is_in_recovery()`,
+      from pg_catalog.pg_database d where d.datallowconn and d.datconnlimit ${NE} -2 and not pg_catalog.pg_is_in_recovery()
+      order by d.datname ${NE} 'postgres'`,
     ),
   );
   for (const oid of known) {
