@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Succession } from '../model/upgrade.ts';
 import { readComplete } from './archive/complete.ts';
+import { encodeInfo } from './info.ts';
 import { removeBackup } from './remove.ts';
 import { openRepository, SystemFolder } from './repository.ts';
 import type { Target } from './restore/target.ts';
@@ -33,10 +34,7 @@ const chosen = async (wanted?: string, target?: Target): Promise<string> =>
 async function backUp(systemIdentifier: string, at: number): Promise<string> {
   const info = described(at, { systemIdentifier });
   const folder = system(systemIdentifier);
-  await store.put(
-    folder.key('backups', info.label, 'backup.json'),
-    Buffer.from(JSON.stringify(info)),
-  );
+  await store.put(folder.key('backups', info.label, 'backup.json'), encodeInfo(info));
   await store.put(folder.key('wal', SEGMENT), Buffer.from('WAL'));
   return info.label;
 }

@@ -8,6 +8,7 @@ import { decodeText } from '../contract/format.ts';
 import type { Succession } from '../model/upgrade.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { writeComplete } from './archive/complete.ts';
+import { ifDamaged } from './info.ts';
 import { chooseSystem, SystemFolder, systemsOf, type Whose } from './repository.ts';
 import { describeTarget, type Target } from './restore/target.ts';
 import type { Store } from './store.ts';
@@ -42,7 +43,7 @@ export async function noteSuccessions(
 ): Promise<void> {
   const last = recent.at(-1);
   if (last?.to !== identifierOf(present)) return;
-  const known = await readSuccessions(present);
+  const known = await readSuccessions(present).catch(ifDamaged<Succession[]>([]));
   if (known.at(-1)?.at === last.at) return;
   const successions = [...known.filter(({ at }) => at < recent[0]!.at), ...recent];
   const text = Buffer.from(`${JSON.stringify({ format: 1, successions })}\n`);

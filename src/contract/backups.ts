@@ -158,6 +158,10 @@ export type Complete = Decoded<typeof COMPLETE>;
 export const SUCCESSIONS = format({
   version: 1,
   schema: object({ format: oneOf(1), successions }),
+  damaged: {
+    code: 'backup-damaged',
+    hint: "copy it from the folder of the group's other version, or delete it",
+  },
 });
 
 /**
