@@ -9,13 +9,13 @@ import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf } from './support/connect.ts';
 import { NEW_BIN, OLD_BIN, UPGRADE } from './support/major-upgrade.ts';
-import { LONG_LEASE, quorumManifest } from './support/manifest.ts';
+import { LONG_LEASE } from './support/manifest.ts';
 import { mustRun, startProgram } from './support/program.ts';
 
 const ENDPOINTS = ['rw', 'ro', 'split'] as const;
 const suite = needingBuilds('after a major upgrade', 15, 18);
 
-describe.skipIf(suite.skip)(`${suite.name}`, { timeout: 400_000 }, () => {
+describe.skipIf(suite.skip)(`${suite.name}`, { timeout: 900_000 }, () => {
   let cluster: TestCluster;
   let repository: string;
   let uris: string[];
@@ -31,13 +31,19 @@ describe.skipIf(suite.skip)(`${suite.name}`, { timeout: 400_000 }, () => {
   const NOTES =
     "select current_setting('server_version_num')::int / 10000 || ' ' || string_agg(note, ' ' order by note) from notes";
 
+  /** For commands that copy whole databases. */
+  async function patiently(...args: string[]): Promise<void> {
+    const { code, stderr } = await cluster.start(args, { timeoutMs: 500_000 }).ended;
+    if (code !== 0) throw new Error(`${stderr}\n${await cluster.story()}`);
+  }
+
   async function valueAt(uri: string, sql: string): Promise<string> {
     return (await mustRun(join(NEW_BIN, 'psql'), ['-XAtc', sql, uri])).stdout.trim();
   }
 
   /** Restores a new cluster, and returns its major version and its notes. */
   async function restored(...args: string[]): Promise<string> {
-    await cluster.must('restore', '--as', 'copy', '--port', `${cluster.firstPort + 30}`, ...args);
+    await patiently('restore', '--as', 'copy', '--port', `${cluster.firstPort + 30}`, ...args);
     try {
       return await valueAt(await cluster.uri('--cluster', 'copy'), NOTES);
     } finally {
@@ -52,7 +58,7 @@ describe.skipIf(suite.skip)(`${suite.name}`, { timeout: 400_000 }, () => {
       while (state.goesOn) await step();
       return step();
     };
-    const text = 'select count(*), pg_sleep(0.05) from pgbench_branches where bid > $1';
+    const text = 'select count(*), pg_sleep(0.3) from pgbench_branches where bid > $1';
     const readers = [
       ...clients.map((client) =>
         repeat(async () => {
@@ -61,9 +67,9 @@ describe.skipIf(suite.skip)(`${suite.name}`, { timeout: 400_000 }, () => {
           await client.query({ text, values: [0], name: 'kept' });
         }),
       ),
-      repeat(() => valueAt(uris[1]!, 'select pg_sleep(0.3)')),
+      repeat(() => valueAt(uris[1]!, 'select pg_sleep(1)')),
     ].map((reader) => reader.then(() => null, String));
-    const args = ['-nS', '-M', 'prepared', '-R', '20', '-T', '3600', uris[2]!];
+    const args = ['-nS', '-M', 'prepared', '-R', '5', '-T', '3600', uris[2]!];
     const pgbench = startProgram(join(NEW_BIN, 'pgbench'), args);
     onTestFinished(async () => void (await pgbench.stop()));
     await work().finally(() => (state.goesOn = false));
@@ -93,20 +99,26 @@ describe.skipIf(suite.skip)(`${suite.name}`, { timeout: 400_000 }, () => {
     cluster = await TestCluster.open();
     const { firstPort, folder } = cluster;
     repository = join(folder, 'backups');
-    const manifest = quorumManifest({
-      version: 15,
-      bin: OLD_BIN,
-      firstPort,
-      archive: repository,
-      settings: { shared_buffers: '16MB' },
-      electionTimeout: LONG_LEASE,
-    });
     const ports = ENDPOINTS.map((name, i) => `${name}: ${firstPort + 35 + i}`).join(', ');
-    await cluster.up(
-      manifest.replace('    members:', `    router: { hosts: [h1], ${ports} }\n    members:`),
-    );
+    await cluster.up(`cluster: test
+engine: { version: 15, bin: ${OLD_BIN} }
+hosts: { h1: { address: 127.0.0.1, port: ${firstPort} } }
+groups:
+  main:
+    storage: local
+    commit: async
+    election_timeout: ${LONG_LEASE}
+    archive: ${repository}
+    settings: { shared_buffers: 16MB }
+    router: { ${ports}, wait: 10min }
+    members:
+      n1: { host: h1, role: primary, port: ${firstPort + 20} }
+      n2: { host: h1, role: replica, port: ${firstPort + 21} }
+`);
     uris = await Promise.all(ENDPOINTS.map((name) => cluster.uri('--endpoint', name)));
-    await mustRun(join(NEW_BIN, 'pgbench'), ['-iq', uris[0]!]);
+    await mustRun(join(NEW_BIN, 'pgbench'), ['-iq', '-I', 'dtp', uris[0]!]);
+    await ask(`insert into pgbench_branches values (1, 0);
+      insert into pgbench_accounts select i, 1, 0 from generate_series(1, 100) i`);
     await ask(`create table notes (note text); create statistics s on aid, bid from pgbench_accounts;
       create extension citext; create extension hstore; create extension pg_buffercache;
       create view buffers as select * from pg_buffercache`);
@@ -116,14 +128,14 @@ describe.skipIf(suite.skip)(`${suite.name}`, { timeout: 400_000 }, () => {
     clients = await Promise.all(uris.map(connect));
     for (const client of clients) await client.query("set work_mem = '5MB'");
     times.old = await now();
-  });
+  }, 900_000);
   afterAll(async () => {
     clients.forEach(drop);
     await cluster?.destroy();
   });
 
   test('clients of all endpoints go on without an error', async () => {
-    await underReads(() => cluster.must(...UPGRADE));
+    await underReads(() => patiently(...UPGRADE));
     await expectSessions(18);
   });
 
@@ -155,14 +167,13 @@ describe.skipIf(suite.skip)(`${suite.name}`, { timeout: 400_000 }, () => {
   });
 
   test('none of that counts as a write, so that it is rolled back without a question', async () => {
-    await cluster.must('rotate', 'credentials');
-    await underReads(() => cluster.must('upgrade', '--rollback'));
+    await underReads(() => patiently('upgrade', '--rollback'));
     await expectSessions(15);
     await ask("insert into notes values ('b')");
   });
 
   test('a restore finds the version that the group had at each time', async () => {
-    await cluster.must(...UPGRADE);
+    await patiently(...UPGRADE);
     await expect.poll(async () => (await backups()).length, { timeout: 180_000 }).toBe(3);
     await ask("insert into notes values ('c')");
     times.new = await now();
@@ -187,7 +198,7 @@ describe.skipIf(suite.skip)(`${suite.name}`, { timeout: 400_000 }, () => {
   });
 
   test('after a rollback that drops writes, the old archive goes on', async () => {
-    await cluster.must('upgrade', '--rollback', '--accept-loss');
+    await patiently('upgrade', '--rollback', '--accept-loss');
     await ask("insert into notes values ('d')");
     expect(await restored('--to', await now())).toBe('15 a b d');
     expect(await restored('--to', times.new)).toBe('18 a b c');

@@ -93,6 +93,8 @@ export interface Orders {
   restore?: { wanted: Restore; home: string; isPrimary?: boolean };
   /** The number of a major upgrade whose statistics and extensions are not up to date yet. */
   unfinishedUpgrade?: number;
+  /** Present during the rollback of a major upgrade. */
+  isRollingBack?: true;
 }
 
 /** Certificates and keys for the member's connections to and from other machines, in PEM format. */

@@ -10,7 +10,7 @@ import type { HostVolumes } from './volumes.ts';
 import { isIP } from 'node:net';
 import { dirname } from 'node:path';
 import type { Engine } from '../../engine/find.ts';
-import { engineOf } from '../../model/upgrade.ts';
+import { engineOf, purposeOf } from '../../model/upgrade.ts';
 import { HostEngines } from './engines.ts';
 import {
   needsCertificate,
@@ -307,6 +307,8 @@ export class HostMembers {
         },
       }),
       ...(record.upgraded?.unfinished && { unfinishedUpgrade: record.upgraded.number }),
+      ...(record.restore &&
+        purposeOf(record.restore.source) === 'rollback' && { isRollingBack: true }),
       ...(stopped && { isClusterStopped: true }),
       spec: group,
       systemIdentifier: record.systemIdentifier,

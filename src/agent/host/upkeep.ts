@@ -28,6 +28,8 @@ export function showViews({ member }: MemberRunner): Upkeep {
   let knownIn = 0;
   return async () => {
     if (member.orders.goal.kind !== 'primary' || member.observation?.inRecovery !== false) return;
+    // After a major upgrade, members/postgres/after-upgrade.ts does it first.
+    if (member.orders.unfinishedUpgrade !== undefined) return;
     // Restored or upgraded databases have the same OIDs, and may lack the views.
     if (knownIn !== member.orders.record.incarnation) known.clear();
     knownIn = member.orders.record.incarnation;

@@ -26,7 +26,7 @@ export async function awaitStatements(member: Member, signal: AbortSignal): Prom
 
 /**
  * Waits until the clients of routers have left, which they do as soon as their statements have ended.
- * Outside a switchover, they get only LEAVE_MS.
+ * Outside a switchover, a major upgrade and its rollback, they get only LEAVE_MS.
  * @param refuseClients begins a smart shutdown
  */
 export async function awaitClients(
@@ -34,9 +34,9 @@ export async function awaitClients(
   refuseClients: () => Promise<unknown>,
   signal?: AbortSignal,
 ): Promise<void> {
-  const { goal, spec } = member.orders;
+  const { goal, spec, isRollingBack } = member.orders;
   if (goal.kind !== 'stop' || spec.router == null) return;
-  const drainMs = member.memory.checkpointed ? spec.router.drainMs : 0;
+  const drainMs = member.memory.checkpointed || isRollingBack ? spec.router.drainMs : 0;
   await refuseClients();
   let ranAt = member.now();
   await watch(member, drainMs, LEAVE_MS, signal, ({ sessions, running }) => {
