@@ -11,6 +11,7 @@ import { machineFacts } from './lib/machine.ts';
 import { renderRows } from './lib/table.ts';
 
 const BENCHES: Record<string, () => Promise<{ bench: Bench }>> = {
+  adopt: () => import('./adopt.ts'),
   attach: () => import('./attach.ts'),
   backup: () => import('./backup.ts'),
   basebackup: () => import('./basebackup.ts'),

@@ -111,6 +111,10 @@ export class DebianServer extends OldServer {
     return server;
   }
 
+  get rulesFile(): string {
+    return join(this.#root, '15/old/pg_hba.conf');
+  }
+
   /** The shell command for an action of pg_ctlcluster. */
   command(action: string): string {
     return `PG_CLUSTER_CONF_ROOT=${this.#root} pg_ctlcluster --skip-systemctl-redirect 15 old ${action}`;
@@ -192,8 +196,14 @@ export class PatroniCluster {
     await mustRun('patronictl', ['-c', this.nodes[0]!.config, ...args], { timeoutMs: 120_000 });
   }
 
-  /** The shell command that stops a node's server while Patroni is paused. */
-  async stopCommand({ server }: PatroniNode): Promise<string> {
+  async ignoreSlot(name: string): Promise<void> {
+    const slots = JSON.stringify([{ name, type: 'physical' }]);
+    await this.control('edit-config', '--force', '-s', `ignore_slots=${slots}`);
+  }
+
+  /** Pauses Patroni, and returns the shell command that stops the node's server. */
+  async pause({ server }: PatroniNode): Promise<string> {
+    await this.control('pause', '--wait');
     const user = await postgresOsUser();
     const as =
       user === null ? '' : `setpriv --reuid ${user.uid} --regid ${user.gid} --clear-groups `;

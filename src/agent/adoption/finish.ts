@@ -19,8 +19,9 @@ import { notAdopting } from './refusals.ts';
 /** Replay that has not moved for this long has reached an incomplete record, or is held up. */
 const STALLED_MS = 10_000;
 const POLL_MS = 10;
-/** Clients wait while the other standbys are asked. */
+/** Clients wait while the other standbys are asked. One that a person has named gets more time. */
 const STANDBY_MS = 700;
+const NAMED_MS = 10_000;
 
 /**
  * @returns what could not be verified, one sentence each
@@ -128,7 +129,8 @@ async function askStandbys(
     [...places].map(async ([where, place]) => {
       const tls = server.tls && { ...server.tls, mode: 'require' as const };
       const target = foreignTarget({ ...server, ...place, tls });
-      const sql = new SqlSession({ ...target, anyMethod: false, connectTimeoutMs: STANDBY_MS });
+      const connectTimeoutMs = named.includes(place) ? NAMED_MS : STANDBY_MS;
+      const sql = new SqlSession({ ...target, anyMethod: false, connectTimeoutMs });
       try {
         const found = await askSource(sql, origin);
         if (found?.answer.isStandby === false) promoted.push(where);

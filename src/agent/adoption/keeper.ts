@@ -12,7 +12,7 @@ import {
   statusOfAdoption,
   troubleOf,
 } from '../../decide/adoption/view.ts';
-import { withSight, type Sight, type Watch } from '../../decide/adoption/watch.ts';
+import { GAP_MS, withSight, type Sight, type Watch } from '../../decide/adoption/watch.ts';
 import type { SiteView } from '../../decide/group/site-view.ts';
 import { accountsAreSet } from '../../engine/accounts.ts';
 import { askSource, stateAfter } from '../../engine/foreign/look.ts';
@@ -37,7 +37,7 @@ const CONNECT_MS = 4_000;
 export class AdoptionKeeper {
   readonly #options: KeeperOptions;
   readonly #bell = new Bell();
-  #watch: { of: string; watch: Watch } | null = null;
+  #watch: { of: string; at: number; watch: Watch } | null = null;
   /** The look in progress. Looks are made in turn, so that their order is known. */
   #looking: Promise<unknown> = Promise.resolve();
 
@@ -79,14 +79,12 @@ export class AdoptionKeeper {
     return known !== null && known.of === this.adoption?.origin.where ? known.watch : null;
   }
 
-  /** To be called when the leadership has changed: what was seen before is outdated. */
-  forget(): void {
-    this.#watch = null;
-  }
-
   view(): SiteView | null {
     const { adoption } = this;
-    return adoption === undefined ? null : sourceView(adoption, this.record, this.watch);
+    if (adoption === undefined) return null;
+    // Another agent may have led meanwhile.
+    const isRecent = this.#options.now() - (this.#watch?.at ?? -Infinity) <= GAP_MS;
+    return sourceView(adoption, this.record, isRecent ? this.watch : null);
   }
 
   status(): AdoptionStatus | undefined {
@@ -156,8 +154,9 @@ export class AdoptionKeeper {
     const { where } = adoption.origin;
     const sight = await this.#ask(adoption);
     const before = this.watch;
+    const wasRecent = now() - (this.#watch?.at ?? -Infinity) <= GAP_MS;
     const watch = withSight(before, sight, now());
-    this.#watch = { of: where, watch };
+    this.#watch = { of: where, at: now(), watch };
     const changed = sight.state !== (before?.sight.state ?? 'primary');
     if (changed && sight.state !== 'busy')
       tell({
@@ -171,7 +170,12 @@ export class AdoptionKeeper {
         kind: 'source-waits',
         message: `synchronous_standby_names on ${where} matches this cluster, so commits there may wait for it; list the intended standbys by name`,
       });
-    if (before === null || changed || !same(watch.last?.timelines, before.last?.timelines))
+    if (
+      before === null ||
+      !wasRecent ||
+      changed ||
+      !same(watch.last?.timelines, before.last?.timelines)
+    )
       onNews();
     return watch;
   }

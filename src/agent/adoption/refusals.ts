@@ -16,7 +16,7 @@ const REFUSED: Readonly<Record<string, string>> = {
   'POST /v1/site/detach': 'a change of sites',
 };
 
-const whileAdopting = (what: string, source: string): PgorbitError =>
+export const whileAdopting = (what: string, source: string): PgorbitError =>
   new PgorbitError('unsafe', `${what} is not possible while the cluster is adopting ${source}`, {
     hint: 'run `pgorbit adopt --finish` first',
   });

@@ -14,6 +14,7 @@ import type { ChangeRequest, ClusterDocument, StatusDocument } from '../../model
 import type { Change, Edited } from '../../model/change.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
+import { whileAdopting } from '../adoption/refusals.ts';
 import type { Agent } from '../agent.ts';
 import { refuseDatanodeChanges } from '../host/distributed.ts';
 import { refuseUnstartable, startNeeds } from '../host/start-needs.ts';
@@ -126,6 +127,8 @@ export async function checkChange(
   refuseDatanodeChanges(agent.view, after);
   refuseLosingKept(status, after);
   refuseDuringUpgrade(status);
+  if (status.adoption && Object.keys(after.groups).join() !== Object.keys(before.groups).join())
+    throw whileAdopting('a change of the groups', status.adoption.source);
   const hosts = hostsToCheck(before, after, changes);
   const { answers, silent } = await checkHosts(agent, hosts, { before, after }, status);
   // If none of these hosts can be asked, the leading agent's PostgreSQL judges the settings.

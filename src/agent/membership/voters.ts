@@ -102,7 +102,11 @@ export async function settleVoters(settling: Settling): Promise<void> {
     hosts: Object.keys(view.cluster.document.spec.hosts).filter(
       (host) => !abandoned.includes(host),
     ),
-    joined: Object.keys(agents),
+    // An agent of the first release announces no key. As the leader, it would promote a member of
+    // an adopting cluster while the source accepts writes.
+    joined: Object.keys(agents).filter(
+      (host) => view.secrets?.adoption === undefined || agents[host]?.seal !== undefined,
+    ),
     inUse: new Set(
       [...view.groups.values()].flatMap(({ record }) =>
         Object.values(record.members)

@@ -110,7 +110,6 @@ export class SiteKeeper {
     this.#heard = null;
     this.#timers = {};
     this.#silent = null;
-    this.source.forget();
     this.look();
   }
 

@@ -1,15 +1,11 @@
 /** Ends an adoption before its cluster is destroyed, so that the source keeps no WAL for it. */
 import { notAdopting } from '../../agent/adoption/refusals.ts';
-import { isSilence } from '../../agent/site/peer-line.ts';
-import type { Adoption } from '../../model/adoption.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { Cluster, isLeaderless } from '../cluster.ts';
-import { type Control, Deadline, Interrupted } from '../control.ts';
-import { startAgents } from '../machine/agents.ts';
+import { type Control, Interrupted } from '../control.ts';
+import { patiently, secretsOf } from './agents.ts';
 import { readNote, writeNote } from './note.ts';
 import { removeSlot, slotRemains } from './slot.ts';
-
-const ELECTION_MS = 15_000;
 
 /**
  * Stops the members and drops the slot, if the cluster is adopting a server.
@@ -33,8 +29,13 @@ export async function leaveSource(
   const isDue = note?.state === 'begun';
   try {
     if (!isDue && !only && (await isLeaderless(home, cluster.file))) return [];
-    const adoption = await abandonAt(control, cluster, isDue, only);
+    const secrets = await secretsOf(control, cluster, isDue);
+    const adoption = secrets?.adoption;
+    if (only && adoption === undefined && (secrets !== null || !isDue)) throw notAdopting(name);
     if (adoption === undefined) return [];
+    await patiently(control, () =>
+      cluster.call('POST /v1/adoption', { phase: 'abandoned' }, { timeoutMs: 60_000 }),
+    );
     progress.step(`remove the slot from ${adoption.origin.where}`);
     const remains = await removeSlot(adoption, signal);
     if (signal.aborted) throw new Interrupted();
@@ -50,28 +51,5 @@ export async function leaveSource(
     return isDue ? [slotRemains(note.origin, error.message)] : [];
   } finally {
     cluster.close();
-  }
-}
-
-/** Only the agents have the source's account, so they are started if this machine began the move. */
-async function abandonAt(
-  control: Control,
-  cluster: Cluster,
-  isDue: boolean,
-  only: boolean,
-): Promise<Adoption | undefined> {
-  if (isDue) await startAgents(control, cluster.file, []);
-  const deadline = new Deadline({ ...control, timeoutMs: undefined }, isDue ? ELECTION_MS : 0);
-  for (;;) {
-    try {
-      const { secrets } = await cluster.call('GET /v1/secrets', {}, { signal: control.signal });
-      if (secrets?.adoption !== undefined)
-        await cluster.call('POST /v1/adoption', { phase: 'abandoned' }, { timeoutMs: 60_000 });
-      else if (only && (secrets !== null || !isDue)) throw notAdopting(cluster.name);
-      return secrets?.adoption;
-    } catch (error) {
-      if (!isSilence(error) || deadline.leftMs === 0) throw error;
-      await deadline.rest(200, () => error.toReport());
-    }
   }
 }

@@ -18,7 +18,8 @@ import { type Cluster, withCluster } from '../cluster.ts';
 import { type Control, Deadline, Interrupted } from '../control.ts';
 import { ownAddresses } from '../machine/machine.ts';
 import { waitFor } from '../observe/wait.ts';
-import { readNote, writeNote } from './note.ts';
+import { patiently, secretsOf } from './agents.ts';
+import { readNote, refuseHalfAdopted, writeNote } from './note.ts';
 import { type Allowances, checkCopy, prepareSource } from './prepare.ts';
 import { sessionOn } from './survey/connect.ts';
 
@@ -46,10 +47,14 @@ const GRACE_MS = 5_000;
 export function finishAdoption(control: Control, request: FinishRequest): Promise<Finished> {
   const { home, progress } = control;
   return withCluster(control, async (cluster) => {
-    const { adoption } = await cluster.secrets();
-    const origin = adoption?.origin ?? (await readNote(home, cluster.name))?.origin;
+    const note = await readNote(home, cluster.name);
+    const secrets = await secretsOf(control, cluster, note?.state === 'begun');
+    if (secrets === null) await refuseHalfAdopted(home, cluster.name);
+    const adoption = secrets?.adoption;
+    const origin = adoption?.origin ?? note?.origin;
     if (origin === undefined) throw notAdopting(cluster.name);
-    const { phase = 'promoting' } = (await cluster.status()).adoption ?? {};
+    const { phase = 'promoting' } =
+      (await patiently(control, () => cluster.status())).adoption ?? {};
     const notes =
       adoption === undefined || phase === 'promoting'
         ? []
@@ -88,11 +93,15 @@ async function takeOver(
   const { origin } = adoption;
   const { stopCommand, acceptStandbys, standbys = [] } = request;
   const { paused } = await cluster.status();
+  if ((await cluster.document()).stopped)
+    throw new PgorbitError('state-conflict', 'the cluster was stopped by `pgorbit down`', {
+      hint: 'run `pgorbit up` first',
+    });
   if (paused !== undefined)
     throw new PgorbitError('paused', 'the cluster is paused', {
       hint: 'run `pgorbit resume` first',
     });
-  await cluster.call('POST /v1/adoption', { phase: 'finishing' });
+  await patiently(control, () => cluster.call('POST /v1/adoption', { phase: 'finishing' }));
   try {
     const runs = (await lookAtSource(control, cluster)).state === 'primary';
     if (runs) await prepareSource(control, cluster, adoption, request);
@@ -110,7 +119,8 @@ async function takeOver(
       (isHere && state === 'stopped' ? await checkpointOnDisk(origin) : null) ?? request.stoppedAt;
     const claims = { acceptStandbys, standbys, ...(stoppedAt !== undefined && { stoppedAt }) };
     const options = { signal, timeoutMs: 120_000 };
-    return (await cluster.call('POST /v1/adoption/finish', claims, options)).notes;
+    const verify = () => cluster.call('POST /v1/adoption/finish', claims, options);
+    return (await patiently(control, verify)).notes;
   } catch (error) {
     // This stops the routers again. The agents refuse it if the promotion has begun after all.
     await cluster.call('POST /v1/adoption', { phase: 'following' }).catch(() => undefined);
@@ -118,8 +128,10 @@ async function takeOver(
   }
 }
 
-const lookAtSource = ({ signal }: Control, cluster: Cluster) =>
-  cluster.call('GET /v1/adoption/source', {}, { signal, timeoutMs: 30_000 });
+const lookAtSource = (control: Control, cluster: Cluster) =>
+  patiently(control, () =>
+    cluster.call('GET /v1/adoption/source', {}, { signal: control.signal, timeoutMs: 30_000 }),
+  );
 
 /** A router that does not start in time only delays its own clients. */
 async function awaitRouters(control: Control, cluster: Cluster): Promise<void> {

@@ -6,6 +6,7 @@ import { askSource } from '../../engine/foreign/look.ts';
 import { foreignTarget } from '../../engine/foreign/server.ts';
 import { SqlSession, type SqlTarget } from '../../engine/sql.ts';
 import type { Adoption, SourceAnswer } from '../../model/adoption.ts';
+import type { MemberStatus, StatusDocument } from '../../model/api.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
 import type { Cluster } from '../cluster.ts';
 import { type Control, Deadline } from '../control.ts';
@@ -111,10 +112,17 @@ export async function checkCopy(
   cluster: Cluster,
   allowed: Allowances,
 ): Promise<void> {
+  const copyIn = ({ groups }: StatusDocument): MemberStatus | undefined =>
+    groups[0]?.members.find(({ upstream, lsn }) => upstream?.startsWith('source/') && lsn !== null);
+  const deadline = new Deadline(control, CATCH_UP_MS);
+  const copy = copyIn(
+    await waitFor(control, cluster, deadline, 'for the copy', (status) =>
+      copyIn(status) === undefined
+        ? ['the member that follows the old server does not answer']
+        : [],
+    ),
+  )!;
   if (allowed.discardUnlogged) return;
-  const { members } = (await cluster.status()).groups[0]!;
-  const copy = members.find(({ upstream }) => upstream?.startsWith('source/'));
-  if (copy === undefined) return;
   const { agent } = await fetchLogins(control, cluster);
   const found = await unloggedOn({ host: copy.address, port: copy.port, ...agent }, false);
   refuseUnlogged(found, 'may have had contents, which a stopped server does not tell');

@@ -1,4 +1,5 @@
 /** Implements `pgorbit backup` and `POST /v1/backup`. */
+import { whileAdopting } from '../../agent/adoption/refusals.ts';
 import { away } from '../../backup/folder-store.ts';
 import { isS3 } from '../../backup/s3/settings.ts';
 import { hasCode } from '../../system/errors.ts';
@@ -29,6 +30,8 @@ export async function backUp(
   request: Omit<TakeRequest, 'store' | 'bundling'>,
 ): Promise<StoredBackup[]> {
   const { spec } = await cluster.document();
+  const { adoption } = await cluster.secrets();
+  if (adoption !== undefined) throw whileAdopting('a backup', adoption.origin.where);
   const meant = chooseClientGroup(Object.values(spec.groups), request.group);
   const { where } = await placeOf(control, {
     option: '--to',

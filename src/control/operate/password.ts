@@ -1,4 +1,5 @@
 /** Changes the password of the superuser `postgres`, in PostgreSQL and in the agents' state. */
+import { whileAdopting } from '../../agent/adoption/refusals.ts';
 import { setPassword } from '../../engine/accounts.ts';
 import { SqlSession } from '../../engine/sql.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -18,7 +19,8 @@ export function changePassword(
   password: string,
 ): Promise<{ user: string; otherSite: string | null }> {
   return withCluster(control, async (cluster) => {
-    const { groups, site } = await cluster.status();
+    const { groups, site, adoption } = await cluster.status();
+    if (adoption !== undefined) throw whileAdopting('a new password', adoption.source);
     const { superuser, agent } = await fetchLogins(control, cluster);
     const primaries = site?.role === 'standby' ? [] : groups.map(primaryOf);
     const store = (value: string): Promise<unknown> =>

@@ -269,10 +269,14 @@ export function reinitialize(context: Context): boolean {
       2 ** Math.min(member.reinitAttempts, 5);
     // A standby that lacks WAL from before its consistent state never accepts connections.
     const lacksWal = report.pid !== null && report.error?.code === 'wal-invalid';
+    // A foreign server may refuse replication for reasons that pgorbit can't see.
+    const mayBeRefused = followsOtherSite && context.input.site?.source !== undefined;
     const silent =
       context.heldFor(
         `silent:${member.name}:${member.incarnation}`,
-        newDataMayHelp && (report.ready || lacksWal) && !streams(context, member.name),
+        newDataMayHelp &&
+          ((report.ready && !mayBeRefused) || lacksWal) &&
+          !streams(context, member.name),
       ) > patience;
     // A server that dies in replay runs for a moment after each start.
     const broken =

@@ -19,7 +19,7 @@ import { start } from './steps/start.ts';
 import { stopServer } from './steps/stop.ts';
 import { takeOverElected } from './steps/take-over-elected.ts';
 import { takeOver } from './steps/take-over.ts';
-import { installViews } from './views/install.ts';
+import { install, installViews } from './views/install.ts';
 import { ifRuntimeDamaged } from './runtime.ts';
 
 export interface Attached extends AttachTimes {
@@ -54,6 +54,7 @@ export async function perform(
           message: `reset the settings that ALTER ROLE had given to pgorbit's role ${role}: ${settings.join(', ')}`,
         });
       await member.sql().setUpAccounts(environment.secrets);
+      if (environment.secrets.adoption !== undefined) await installForRouters(member);
       // Coordinators need their SQL objects at once. agent/host/upkeep.ts retries and reports failures.
       if (orders.goal.kind === 'create' && (orders.spec.sharding || orders.spec.isDatanode))
         await installViews(
@@ -166,6 +167,19 @@ export async function perform(
       await environment.machine.removeHome(member.place);
       member.memory.noteRemoval();
       return null;
+  }
+}
+
+/** After an adoption, the routers' clients wait for these views. The upkeep reports failures. */
+async function installForRouters({ connections, environment }: Member): Promise<void> {
+  const sql = connections.toSelf();
+  try {
+    await sql.query('set synchronous_commit = local');
+    await install(sql, 'postgres');
+  } catch (error) {
+    environment.log.debug({ err: error }, 'the views are installed later');
+  } finally {
+    await sql.close();
   }
 }
 

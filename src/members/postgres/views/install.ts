@@ -139,7 +139,7 @@ export async function installViews(
   return failures;
 }
 
-async function install(sql: Sql, database: string): Promise<void> {
+export async function install(sql: Sql, database: string): Promise<void> {
   const present = await look(sql);
   if (complete(present)) return;
   const foreign = [...present.objects].find(
