@@ -81,6 +81,7 @@ const LONG = [
   'test/mishaps',
   'test/network-operations',
   'test/network-restore',
+  'test/network-restore-cut',
   'test/ordinary-user',
   'test/planted-links',
   'test/production',

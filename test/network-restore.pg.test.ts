@@ -1,21 +1,25 @@
-/** Restores in place on a network volume, with all hosts on this machine. */
+/** Restores in place and major upgrades on a network volume, with all hosts on this machine. */
 import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { needingBuilds } from '../src/engine/testing/full-builds.ts';
 import { agentDir } from '../src/system/home.ts';
 import { parseLsn } from '../src/system/lsn.ts';
 import { exportersIn, killExporters } from '../src/volume/network/exporter.ts';
 import { readSpace } from '../src/volume/space.ts';
 import { whyNoNetworkVolumes } from '../src/volume/testing/network.ts';
-import { askMember } from './support/ask.ts';
+import { askMember, targetsIn } from './support/ask.ts';
+import { connectToWriter, drop } from './support/connect.ts';
 import { ROOT } from './support/built.ts';
 import { TestCluster } from './support/cluster.ts';
 import { describeLeftovers } from './support/leftovers.ts';
+import { amcheck, dumpOf, OLD_BIN, SAMPLE, UPGRADE } from './support/major-upgrade.ts';
 import { runProgram } from './support/program.ts';
 
 const whyNot = await whyNoNetworkVolumes();
 const skipped = whyNot === null ? '' : ` (skipped: ${whyNot})`;
 const SOON = { timeout: 90_000, interval: 50 };
+const LONG = { timeout: 600_000 };
 const MEMBERS = ['n1', 'n2', 'n3'];
 
 let cluster: TestCluster;
@@ -70,8 +74,8 @@ async function upWithBackup(changes: Record<string, string>): Promise<void> {
   await note('b');
 }
 
-describe.skipIf(whyNot !== null)(`a restore in place on a network volume${skipped}`, () => {
-  beforeAll(() => upWithBackup({ '4GB': '3GB' }));
+describe.skipIf(whyNot !== null)(`a restore in place on a network volume${skipped}`, LONG, () => {
+  beforeAll(() => upWithBackup({ '4GB': '2GB' }));
   afterAll(() => cluster?.destroy());
 
   test('leaves no image if it fails, or if the storage host has no room', async () => {
@@ -81,16 +85,17 @@ describe.skipIf(whyNot !== null)(`a restore in place on a network volume${skippe
     });
     await expect.poll(asides, SOON).toEqual([]);
     const filler = join(cluster.volume, 'filler');
-    const bytes = (await readSpace(cluster.volume)).free - 250 * 2 ** 20;
+    const bytes = (await readSpace(cluster.volume)).free - 280 * 2 ** 20;
     expect(await runProgram('fallocate', ['-l', String(bytes), filler])).toMatchObject({ code: 0 });
     const { stderr } = await cluster.cli('restore', '--in-place', '--yes', '--to', 'a');
     await rm(filler);
-    expect(stderr).toMatch(/need \d+ MB in storage:|on the storage host storage: no room/);
+    await runProgram('sync', ['-f', cluster.volume]);
+    expect(stderr).toMatch(/need \d+ MB in storage:/);
     await expect.poll(asides, SOON).toEqual([]);
     await expectWhole('a b');
   });
 
-  test('keeps the former image, also over a failover and a reinit, and puts it back', async () => {
+  test('keeps the former image, also over a failover and a reinit', async () => {
     const kept = 'n1.aside-before-restore-1';
     await restore('--in-place', '--to', 'a');
     await expectWhole('a');
@@ -102,9 +107,21 @@ describe.skipIf(whyNot !== null)(`a restore in place on a network volume${skippe
     await expect.poll(asides, SOON).toEqual([kept]);
     await expect.poll(keptPaths, SOON).toEqual([`storage:${imageDir(kept)}`]);
     expect((await cluster.cli('remove', 'n1')).stderr).toContain('restore --discard');
+  });
+
+  test('puts it back, and fences a primary that runs on without its agent', async () => {
+    const { name, host } = await cluster.primary();
+    const client = (await connectToWriter(await targetsIn(cluster), { connectMs: 30_000 }))!;
+    onTestFinished(() => drop(client));
+    await cluster.killAgent(host);
+    await expect.poll(async () => (await cluster.member(name)).state, SOON).toBe('unknown');
     await restore('--undo');
+    await expect(client.query("insert into notes (note) values ('late')")).rejects.toBeInstanceOf(
+      Error,
+    );
+    await cluster.must('up');
     await expectWhole('a b');
-    expect(await keptPaths()).toHaveLength(2);
+    await expect.poll(asides, SOON).toContain(`${name}.aside-before-restore-2`);
   });
 
   test('deletes the kept images on request', async () => {
@@ -113,35 +130,27 @@ describe.skipIf(whyNot !== null)(`a restore in place on a network volume${skippe
     await expect.poll(keptPaths, SOON).toEqual([]);
   });
 
-  test('fences a primary that runs on without its agent', async () => {
+  test('helps if no image can be mounted, and keeps them all', async () => {
     await note('c');
     await point('c');
-    await note('d');
-    await cluster.killAgent('rw');
-    await expect.poll(async () => (await cluster.member('n1')).state, SOON).not.toBe('running');
-    await restore('--in-place', '--to', 'c');
-    await expect(ask("insert into notes (note) values ('late')", 'n1')).rejects.toBeInstanceOf(Error);
-    await cluster.must('up');
-    await expectWhole('a b c');
-    await expect.poll(asides, SOON).toContain('n1.aside-before-restore-3');
-    await restore('--discard');
-  });
-
-  test('helps if no image can be mounted, and keeps them all', async () => {
     await cluster.must('down');
     killExporters(join(agentDir(cluster.home, 'shop', 'storage'), 'exports'));
     for (const name of MEMBERS)
       await writeFile(join(imageDir(name), 'disk.img'), 'no XFS', { flag: 'r+' });
-    await cluster.cli('up', '--timeout', '10s');
+    const starting = cluster.start(['up']);
+    await expect
+      .poll(async () => (await cluster.member('n1')).error?.message, SOON)
+      .toContain("can't be mounted");
+    await starting.stop('SIGKILL');
     await restore('--in-place');
     await expectWhole('a b c');
-    expect(await asides()).toEqual(MEMBERS.map((name) => `${name}.aside-before-restore-4`));
+    expect(await asides()).toEqual(MEMBERS.map((name) => `${name}.aside-before-restore-3`));
     await cluster.must('destroy', '--yes');
     expect(describeLeftovers(await cluster.leftovers())).toBe('');
   });
 });
 
-describe.skipIf(whyNot !== null)(`a network volume that can't clone${skipped}`, () => {
+describe.skipIf(whyNot !== null)(`a network volume that can't clone${skipped}`, LONG, () => {
   beforeAll(() => upWithBackup({ 'size: 4GB': 'driver: copy' }));
   afterAll(() => cluster?.destroy());
 
@@ -152,3 +161,57 @@ describe.skipIf(whyNot !== null)(`a network volume that can't clone${skipped}`, 
     await expectWhole('a b');
   });
 });
+
+const builds = needingBuilds(`an upgrade on a network volume with %s`, 15, 18);
+
+describe.skipIf(whyNot !== null || builds.skip).each(['size: 4GB', 'driver: copy'])(
+  `${builds.name}${skipped}`,
+  LONG,
+  (volume) => {
+    const run = ([program, ...args]: string[]) => runProgram(program!, args);
+    // Some releases of 15 have an option of columns that the upgrade drops.
+    const dumped = async () =>
+      (await dumpOf(run, await cluster.uri())).replaceAll(/^.*\(pg_attver=.*\n/gm, '');
+    let dump: string;
+
+    async function expectData(major: number): Promise<void> {
+      await expectWhole('a');
+      expect(await cluster.group()).toMatchObject({ major });
+      await amcheck(run, await cluster.uri());
+    }
+
+    beforeAll(async () => {
+      cluster = await TestCluster.open();
+      await upExample({ 'size: 4GB': volume, 'version: 18': `version: 15, bin: ${OLD_BIN}` });
+      await note('a');
+      await ask(SAMPLE);
+      dump = await dumped();
+    });
+    afterAll(() => cluster?.destroy());
+
+    test('is rehearsed without a trace', async () => {
+      const before = await cluster.pids();
+      const { code, stderr } = await cluster.cli(...UPGRADE, '--rehearse');
+      expect(code, stderr).toBe(0);
+      await expect.poll(asides, SOON).toEqual([]);
+      await expectData(15);
+      expect(await cluster.pids()).toEqual(before);
+    });
+
+    test('carries everything over, and keeps only the old image of the primary', async () => {
+      await cluster.must(...UPGRADE);
+      await expectData(18);
+      expect(await dumped()).toBe(dump);
+      await expect.poll(asides, SOON).toEqual(['n1.aside-before-restore-1']);
+    });
+
+    test('is rolled back after later writes only on request', async () => {
+      await note('b');
+      expect((await cluster.cli('upgrade', '--rollback')).stderr).toContain('clients have written');
+      await cluster.must('upgrade', '--rollback', '--accept-loss');
+      await expectData(15);
+      await cluster.must('upgrade', '--discard', '--yes');
+      await expect.poll(asides, SOON).toEqual([]);
+    });
+  },
+);

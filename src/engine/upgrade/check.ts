@@ -29,7 +29,9 @@ const LEAST_ROOM = 128 * 2 ** 20;
 
 export interface Checked {
   survey: Survey;
-  /** Whether a twin is needed, because a clone would be impossible or incomplete. */
+  /** Whether the data are copied, because a clone would be impossible or incomplete. */
+  copies: boolean;
+  /** Whether they follow the primary as a twin. */
   twin: boolean;
   edits: Edits;
   data: UpgradedData;
@@ -46,13 +48,15 @@ export async function checkUpgrade(
   tell({ doing: 'check the databases', detail: '' });
   const survey = await surveyPrimary(job);
   const hasWalOutside = (await lstat(join(dataDir, 'pg_wal'))).isSymbolicLink();
-  const twin = !job.clones || hasWalOutside || survey.tablespaces.some(isOutside);
+  const copies = !job.clones || hasWalOutside || survey.tablespaces.some(isOutside);
+  const twin = copies || job.storageHost !== undefined;
   const { bavail, bsize } = await statfs(site.top);
-  const room = { free: bavail * bsize, folder: dirname(dirname(dataDir)) };
+  const room = job.storageHost ?? { free: bavail * bsize, folder: dirname(dirname(dataDir)) };
   const dropsColumnVersions = !(await knowsColumnVersions(build));
   const circumstances: Circumstances = {
     oldMajor: running.major,
     newMajor: build.major,
+    copies,
     twin,
     isOlderRelease: dropsColumnVersions && (await knowsColumnVersions(running)),
     room,
@@ -84,6 +88,7 @@ export async function checkUpgrade(
   const notes = notesOf(survey, circumstances);
   return {
     survey,
+    copies,
     twin,
     edits: { dropsColumnVersions, disowns },
     data: { systemIdentifier, from: running.version, to: build.version, notes },

@@ -12,7 +12,9 @@ export interface Obstacle {
 export interface Circumstances {
   oldMajor: number;
   newMajor: number;
-  /** Whether the data are copied in advance, and not cloned. */
+  /** Whether the data are copied, and not cloned. */
+  copies: boolean;
+  /** Whether that is done in advance. */
   twin: boolean;
   /** Whether the new release is known to be older than the running one. */
   isOlderRelease: boolean;
@@ -40,11 +42,11 @@ const isLogical = ({ database }: Slot): boolean => database !== null;
 const about = (things: Parameters<typeof named>[0], text: (names: string) => string): string[] =>
   things.length === 0 ? [] : [text(named(things))];
 
-export function roomObstacles(survey: Survey, { twin, room }: Circumstances): Obstacle[] {
+export function roomObstacles(survey: Survey, { copies, room }: Circumstances): Obstacle[] {
   const catalogs = sum(survey.databases.map(({ catalogBytes }) => catalogBytes));
-  const needed = (twin ? survey.bytes * 1.1 : 0) + 2 * catalogs + SPARE;
+  const needed = (copies ? survey.bytes * 1.1 : 0) + 2 * catalogs + SPARE;
   if (room.free >= needed) return [];
-  const why = twin ? ', because the data are copied there' : '';
+  const why = copies ? ', because the data are copied there' : '';
   const text = `the upgrade needs ${mb(needed)} in ${room.folder}${why}, and ${mb(room.free)} are free. Free some space, or grow the volume`;
   return [{ code: 'volume-full', text }];
 }

@@ -23,10 +23,17 @@ export interface UpgradeJob {
   primary: { dataDir: string; socketDir: string; port: number };
   agent: Account;
   replication: Account;
-  /** An empty folder on the primary's file system. The agent deletes it afterwards. */
+  /** A part of the paths of its folders that tells this upgrade from all others. */
+  name: string;
+  /** An empty folder on the primary's storage. The agent deletes it afterwards. */
   workDir: string;
   /** Whether the agent can clone the primary's folder. */
   clones: boolean;
+  /**
+   * The space of a network volume. A clone is atomic there, but may take long. So it is made while
+   * the group works, and becomes a twin.
+   */
+  storageHost?: { free: number; folder: string };
   /** The manifest's settings. */
   settings: Record<string, string>;
   /** The comments of pgorbit.conf that have to stay (resets.ts). */

@@ -8,7 +8,7 @@ import { toReport } from '../../system/errors.ts';
 import { giveUpRoot } from '../../system/give-up-root.ts';
 import type { Answer, Progress, UpgradeJob, UpgradeNews } from './job.ts';
 import { endUpgradeProcesses } from './processes.ts';
-import { nameOf, upgrade } from './upgrade.ts';
+import { upgrade } from './upgrade.ts';
 
 /** Each piece of news makes the agent send a report. */
 const DETAIL_MS = 500;
@@ -41,7 +41,7 @@ async function carryOut(job: UpgradeJob): Promise<void> {
     once(process, 'disconnect').then(() => null),
   ]);
   if (last !== null) await send(last);
-  else await endUpgradeProcesses(nameOf(job));
+  else await endUpgradeProcesses(job.name);
   process.exit();
 }
 

@@ -65,33 +65,52 @@ export async function holdWal(sql: SqlSession): Promise<string> {
   return slot;
 }
 
-/** Resolves when the twin has nearly caught up. */
+async function copyPrimary(
+  job: UpgradeJob,
+  dir: string,
+  held: { sql: SqlSession; slot: string },
+  tell: (progress: Progress) => void,
+): Promise<void> {
+  const { sql, slot } = held;
+  const { socketDir: host, port } = job.primary;
+  await baseBackup({
+    source: { host, port, ...job.replication, applicationName: `${NAME} base backup` },
+    dir,
+    checkpoint: 'fast',
+    rate: null,
+    wal: true,
+    standby: { slot: null },
+    label: NAME,
+    signal: new AbortController().signal,
+    onProgress: ({ done, total, walLsn }) => {
+      tell({ doing: 'copy the data', detail: `${Math.floor((100 * done) / (total || 1))} %` });
+      // It fails if the slot is ahead already.
+      if (walLsn !== undefined)
+        sql.query('select pg_replication_slot_advance($1, $2)', [slot, walLsn]).catch(() => {});
+    },
+  });
+}
+
+/**
+ * Resolves when the twin has nearly caught up.
+ * @param copies false if it begins as an atomic clone, which is recovered as after a crash
+ */
 export function startTwin(
   job: UpgradeJob,
-  plan: ServerPlan,
+  copies: boolean,
+  create: (how: 'empty' | 'clone') => Promise<ServerPlan>,
   tell: (progress: Progress) => void,
-): Promise<ScratchServer> {
-  const { dataDir } = plan;
+): Promise<{ server: ScratchServer; plan: ServerPlan }> {
   return onPrimary(job, 'postgres', async (sql) => {
     // This slot bridges the time between that of the base backup and that of the twin.
     const slot = await holdWal(sql);
-    const { socketDir: host, port } = job.primary;
-    await baseBackup({
-      source: { host, port, ...job.replication, applicationName: `${NAME} base backup` },
-      dir: dataDir,
-      checkpoint: 'fast',
-      rate: null,
-      wal: true,
-      standby: { slot: null },
-      label: NAME,
-      signal: new AbortController().signal,
-      onProgress: ({ done, total, walLsn }) => {
-        tell({ doing: 'copy the data', detail: `${Math.floor((100 * done) / (total || 1))} %` });
-        // It fails if the slot is ahead already.
-        if (walLsn !== undefined)
-          sql.query('select pg_replication_slot_advance($1, $2)', [slot, walLsn]).catch(() => {});
-      },
-    });
+    if (!copies) {
+      tell({ doing: 'clone the data', detail: '' });
+      await sql.query('checkpoint', [], PATIENT);
+    }
+    const plan = await create(copies ? 'empty' : 'clone');
+    const { dataDir } = plan;
+    if (copies) await copyPrimary(job, dataDir, { sql, slot }, tell);
     const settings = twinSettings(job, await readControlFile(job.primary.dataDir));
     await isolate(dataDir, plan.build.major, '', settings);
     await writeFile(join(dataDir, 'standby.signal'), '');
@@ -104,7 +123,7 @@ export function startTwin(
         [NAME],
         PATIENT,
       );
-      if (lag !== null && lag <= CLOSE) return twin;
+      if (lag !== null && lag <= CLOSE) return { server: twin, plan };
       const detail = lag === null ? '' : `${Math.ceil(lag / 2 ** 20)} MB behind`;
       tell({ doing: 'let the copy catch up', detail });
     }

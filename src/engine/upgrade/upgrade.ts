@@ -3,7 +3,7 @@
  * primary, or a twin (twin.ts). The primary's own files are only read.
  */
 import { chmod, copyFile, rename, rm, writeFile } from 'node:fs/promises';
-import { basename, dirname, join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { UpgradedData } from '../../model/upgrade.ts';
 import { allEnded } from '../../system/all-ended.ts';
 import { readText } from '../../system/durable.ts';
@@ -35,10 +35,6 @@ import { pgUpgrade } from './pg-upgrade.ts';
 import { isolate, ScratchServer, type ServerPlan } from './server.ts';
 import { onPrimary, PATIENT } from './survey.ts';
 import { holdWal, keepUntil, startTwin, stopTwinAt } from './twin.ts';
-
-/** The part of its folders' names that tells this upgrade from all others. */
-export const nameOf = ({ workDir }: UpgradeJob): string =>
-  basename(dirname(workDir)).replace(/-work$/, '');
 
 const walEndOf = async (dataDir: string): Promise<string> =>
   (await positionOnDisk(dataDir, null, new AbortController().signal)).lsn;
@@ -115,7 +111,7 @@ class Upgrade {
     await syncTree(site.top);
 
     const { systemIdentifier } = await readControlFile(site.old);
-    const share = watchProcessors(nameOf(job));
+    const share = watchProcessors(job.name);
     await this.#convert(site, systemIdentifier, await walEndOf(site.old));
     return { ...this.#checked.data, rehearsal: forecast(this.#steps, share(), job.quorum) };
   }
@@ -156,8 +152,8 @@ class Upgrade {
 
   async #startTwin(): Promise<{ server: ScratchServer; plan: ServerPlan } | null> {
     if (!this.#checked.twin) return null;
-    const plan = this.#planFor(await this.#makeSite('empty'));
-    return { server: await startTwin(this.#job, plan, this.#host.progress), plan };
+    const plan = async (how: 'empty' | 'clone') => this.#planFor(await this.#makeSite(how));
+    return startTwin(this.#job, this.#checked.copies, plan, this.#host.progress);
   }
 
   /** See "Making a Base Backup Using the Low Level API" in the manual. */

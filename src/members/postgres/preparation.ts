@@ -146,7 +146,7 @@ export class Preparation {
       await volume.createMember(dir, marker);
       return this.#run(attempt, source, timeline);
     }
-    if (source.kind === 'upgrade') return this.#upgrade(attempt, dir, source);
+    if (source.kind === 'upgrade') return this.#upgrade(attempt, source);
     await refuseLaterWrites(this.#member, source, attempt.aborter.signal);
     await systemToPrepare(this.#member);
     const kept = (await storage.replaced())?.find(({ number }) => number === source.number);
@@ -164,7 +164,6 @@ export class Preparation {
   /** Lasts until the data are final, or the rehearsal has ended. */
   async #upgrade(
     attempt: Attempt,
-    dir: string,
     source: Extract<RestoreSource, { kind: 'upgrade' }>,
   ): Promise<void> {
     const { suffix, aborter } = attempt;
@@ -181,7 +180,7 @@ export class Preparation {
     const progress = (news: Partial<RestoreReport>): void => this.#tell(attempt, news);
     const made = await upgradeInto(
       this.#member,
-      dir,
+      suffix,
       source,
       { prepared, progress },
       aborter.signal,

@@ -1,10 +1,11 @@
 /** The agent's part in preparing the data of a major upgrade: folders, and the child process. */
 import { availableParallelism } from 'node:os';
-import { basename, join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { resetNotes } from '../../engine/resets.ts';
 import type { Build, UpgradeHost, UpgradeJob } from '../../engine/upgrade/job.ts';
 import type { RestoreSource } from '../../model/restore.ts';
 import type { UpgradedData } from '../../model/upgrade.ts';
+import { ASIDE } from '../storage/folders.ts';
 import { canClone } from './copy-of.ts';
 import type { Member } from './member.ts';
 
@@ -12,17 +13,17 @@ import type { Member } from './member.ts';
 const MOST_JOBS = 8;
 
 /**
- * Creates the folder `dir` with the upgraded data. A second folder beside it, and after a failure
+ * Prepares the upgraded data with this suffix. A second folder, and after a failure
  * both, are left to dropPrepared().
  */
 export async function upgradeInto(
   member: Member,
-  dir: string,
+  suffix: string,
   source: Extract<RestoreSource, { kind: 'upgrade' }>,
   listener: Omit<UpgradeHost, 'folder'>,
   signal: AbortSignal,
 ): Promise<UpgradedData> {
-  const { place, orders, environment } = member;
+  const { place, orders, storage, environment } = member;
   const { machine, volume, account, secrets } = environment;
   const reach = (path: string): Promise<string> => machine.reach(path, account.user);
   const reached = async ({ major, version, bin }: Build): Promise<Build> => ({
@@ -30,12 +31,16 @@ export async function upgradeInto(
     version,
     bin: await reach(bin),
   });
-  const folder = async (path: string, how: 'empty' | 'clone'): Promise<string> => {
-    const marker = member.folder.marker(0, 0);
-    if (how === 'clone') await volume.cloneMember(place.dir, path, { marker, signal });
-    else await volume.createMember(path, marker).then(() => volume.makeData(path));
+  const folder = async (own: string, how: 'empty' | 'clone'): Promise<string> => {
+    const [path, marker] = [storage.preparedDir(own), member.folder.marker(0, 0)];
+    if (how === 'clone') await storage.clonePrepared(own, { marker, signal });
+    else {
+      await storage.beginPrepared(own);
+      await volume.createMember(path, marker).then(() => volume.makeData(path));
+    }
     return reach(join(path, 'data'));
   };
+  const room = await storage.preparedRoom(suffix);
   const home = orders.restore?.home ?? '';
   const builds = await machine.upgrades.findBuilds(orders.engine, source.engine, home);
   const job: UpgradeJob = {
@@ -51,8 +56,10 @@ export async function upgradeInto(
     },
     agent: secrets.agent,
     replication: secrets.replication,
-    workDir: await folder(`${dir}-work`, 'empty'),
-    clones: canClone(volume),
+    name: suffix.slice(ASIDE.length),
+    workDir: await folder(`${suffix}-work`, 'empty'),
+    clones: room?.clones ?? canClone(volume),
+    ...(room && { storageHost: { free: room.free, folder: dirname(room.path) } }),
     settings: orders.spec.settings,
     resetNotes: resetNotes(orders.record.resets ?? {}),
     quorum: orders.spec.commit === 'quorum',
@@ -62,13 +69,13 @@ export async function upgradeInto(
   try {
     return await machine.upgrades.run({
       job,
-      host: { ...listener, folder: (how) => folder(dir, how) },
+      host: { ...listener, folder: (how) => folder(suffix, how) },
       user: account.user,
       logFile: join(place.homeDir, 'log', 'upgrade.log'),
       signal,
     });
   } catch (error) {
-    await machine.upgrades.endProcesses(basename(dir));
+    await machine.upgrades.endProcesses(job.name);
     throw error;
   }
 }

@@ -120,6 +120,10 @@ export abstract class Folders {
 
   async beginPrepared(_suffix: string): Promise<void> {}
 
+  async clonePrepared(suffix: string, options: CloneOptions & { marker: Marker }): Promise<void> {
+    await this.environment.volume.cloneMember(this.place.dir, this.pathOf(suffix), options);
+  }
+
   async copyReplaced(
     number: number,
     suffix: string,

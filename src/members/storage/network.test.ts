@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { ImageOrder, StorageHost } from '../../model/images.ts';
+import { PgorbitError } from '../../system/errors.ts';
 import { errorWith } from '../../system/testing/fixtures.ts';
 import { ImageKeeper, type Shelf } from '../../volume/network/keeper.ts';
 import type { Orders } from '../base.ts';
@@ -100,4 +101,43 @@ it("counts a predecessor's unfinished clone as missing data, and does not read i
   await expect(storage.fence('n3', 2, false)).rejects.toEqual(errorWith('fence-failed', 'n3'));
   expect(await (await storage.fence('n3', 2, true)).marker()).toBeNull();
   expect(attached.size).toBe(0);
+});
+
+describe('the data that a restore has replaced', () => {
+  const KEPT = '.aside-before-restore-1';
+  const orders = { goal: { kind: 'stop' }, term: 1, record: {} } as Orders;
+
+  it('are unknown, not missing, until the storage host has answered', async () => {
+    const { images, storage } = setUp(() => orders);
+    images.add(`n2${KEPT}`);
+    expect(await storage.replaced()).toBeUndefined();
+    await storage.preparedRoom('');
+    expect(await storage.replaced()).toEqual([{ number: 1, path: `storage:${KEPT}` }]);
+  });
+
+  it('are not hidden by a list that arrives late, or by a failed deletion', async () => {
+    const { images, storage, storageHost } = setUp(() => orders);
+    const { look } = storageHost;
+    const early = await look({ group: 'main', member: 'n2' });
+    let arrive = (): void => undefined;
+    storageHost.look = () => new Promise((resolve) => (arrive = () => resolve(early)));
+    const looking = storage.preparedRoom('');
+    storageHost.look = look;
+    images.add(`n2${KEPT}`).add('n2.aside-1');
+    await storage.dropReplaced(7);
+    arrive();
+    await looking;
+    expect(await storage.replaced()).toHaveLength(1);
+    storageHost.ask = () => Promise.reject(new PgorbitError('host-unreachable', 'it is away'));
+    await storage.dropAside();
+    expect(await storage.replaced()).toHaveLength(1);
+  });
+
+  it('stay when prepared ones are deleted, at the same time as others', async () => {
+    const { images, storage } = setUp(() => orders);
+    for (const name of ['restoring-a', 'restoring-b', 'before-restore-1', 'before-restore-2'])
+      images.add(`n2.aside-${name}`);
+    await Promise.all([storage.dropPrepared('.aside-restoring-b'), storage.dropReplaced(2)]);
+    expect([...images]).toEqual(['n1', 'n2.aside-restoring-b', `n2${KEPT}`]);
+  });
 });

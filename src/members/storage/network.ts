@@ -364,6 +364,13 @@ export class NetworkStorage extends Folders implements MemberStorage {
     return this.#prepared.create(suffix, null);
   }
 
+  override clonePrepared(
+    suffix: string,
+    options: CloneOptions & { marker: Marker },
+  ): Promise<void> {
+    return this.#prepared.clone('', suffix, options);
+  }
+
   override copyReplaced(
     number: number,
     suffix: string,
@@ -373,8 +380,8 @@ export class NetworkStorage extends Folders implements MemberStorage {
   }
 
   override async preparedRoom(suffix: string): Promise<Room> {
-    const { space } = await this.#look();
-    return { path: this.pathOf(suffix), free: space.free };
+    const { space, clones } = await this.#look();
+    return { path: this.pathOf(suffix), free: space.free, clones };
   }
 
   override async openPrepared(suffix: string): Promise<void> {

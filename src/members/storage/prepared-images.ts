@@ -45,21 +45,35 @@ export class PreparedImages {
     await this.#require(suffix, false);
   }
 
+  /** Creates an image as a clone of the member's image `from`, and gives it the marker. */
+  async clone(
+    from: string,
+    suffix: string,
+    { marker, signal }: CloneOptions & { marker: Marker },
+  ): Promise<void> {
+    const { machine, volume, account } = this.#environment;
+    const dir = this.dirOf(suffix);
+    await this.create(suffix, from, signal);
+    const outside = await machine.disownClone(dir, account);
+    // The files of a running server could not be copied as of the moment of the clone.
+    if (from === '' && outside.length > 0)
+      throw new PgorbitError('operation-failed', 'a tablespace was created during the clone', {
+        hint: 'run the command again',
+      });
+    await volume.ownTablespaces(dir);
+    await machine.writeMarker(dir, marker);
+  }
+
   /** Fills a new image with the data of one that is set aside, and leaves that as it is. */
   async copy(
     from: string,
     suffix: string,
     options: CloneOptions & { marker: Marker },
   ): Promise<void> {
-    const { machine, volume, account } = this.#environment;
+    const { volume } = this.#environment;
     const dir = this.dirOf(suffix);
     const { clones, space } = await this.#images.look();
-    if (clones) {
-      await this.create(suffix, from, options.signal);
-      await machine.disownClone(dir, account);
-      await volume.ownTablespaces(dir);
-      return machine.writeMarker(dir, options.marker);
-    }
+    if (clones) return this.clone(from, suffix, options);
     // The storage host could copy the image, but could fence nobody meanwhile.
     try {
       await this.#require(from, true);

@@ -30,10 +30,13 @@ export interface Absence {
   error: ErrorReport | null;
 }
 
-/** The free bytes for a folder, and its place in words for people. */
+/** What a storage host has for prepared data. */
 export interface Room {
+  /** Their place, in words for people. */
   path: string;
   free: number;
+  /** Whether clonePrepared() works. Such a clone is atomic. */
+  clones: boolean;
 }
 
 export interface MemberStorage {
@@ -85,8 +88,10 @@ export interface MemberStorage {
   dropReplaced(number: number): Promise<void>;
   /** The folder of the data that are prepared with this suffix. It need not be beside the member's. */
   preparedDir(suffix: string): string;
-  /** Makes it possible to create that folder with `environment.volume`, and others beside it. */
+  /** Makes it possible to create that folder with `environment.volume`. */
   beginPrepared(suffix: string): Promise<void>;
+  /** Creates that folder as a clone of the member's, instead. */
+  clonePrepared(suffix: string, options: CloneOptions & { marker: Marker }): Promise<void>;
   /** Creates that folder as a copy of replaced data, instead. @throws `volume-full` */
   copyReplaced(
     number: number,

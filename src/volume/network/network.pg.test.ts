@@ -205,6 +205,27 @@ describe.skipIf(whyNot !== null).each([
         expect(await shelf.names()).toEqual([]);
       });
 
+      it('are never deleted without their member if a restore has kept them', async () => {
+        const { made, keeper, hosts, shelf } = await newGroup();
+        await made.ask('n1', { do: 'set-aside', suffix: '.aside-before-restore-1' });
+        await made.ask('n1', { do: 'create-aside', suffix: '.aside-restoring-1', from: null });
+        hosts.delete('n1');
+        await keeper.tidyUp();
+        expect(await shelf.names()).toEqual(['n1.aside-before-restore-1']);
+      });
+
+      it('are not overwritten by one that was prepared', async () => {
+        const { made, n1 } = await newGroup();
+        const suffix = '.aside-restoring-1';
+        await made.ask('n1', { do: 'create-aside', suffix, from: '' });
+        await expect(made.ask('n1', { do: 'put-in-place', suffix })).rejects.toEqual(
+          errorWith('unsafe', 'exists already'),
+        );
+        await writeDurably(n1.file, 'second');
+        const clone = await made.ask('n1', { do: 'export-aside', suffix, isView: false });
+        expect(await readFile((await made.attach(clone)).file, 'utf8')).toBe('first');
+      });
+
       it('are not called damaged if the client ends during the mount', async () => {
         const { ask, attach } = await newGroup();
         const programs = join(volume.folder, 'programs');

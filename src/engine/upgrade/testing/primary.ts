@@ -129,6 +129,7 @@ export class TestPrimary {
         primary: { dataDir, socketDir, port },
         agent: AGENT,
         replication: REPLICATION,
+        name: basename(this.result),
         workDir: await folder(`${this.result}-work`, 'empty'),
         clones: false,
         settings: {},
