@@ -5,6 +5,7 @@ import type { Client } from 'pg';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import type { PlainBackup } from '../src/control/backup/stored.ts';
 import { needingBuilds } from '../src/engine/testing/full-builds.ts';
+import { parseLsn, segmentName } from '../src/system/lsn.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf } from './support/connect.ts';
@@ -147,7 +148,7 @@ groups:
       ),
     ).toBe('0');
     expect(await ask('select count(*) from pg_statistic_ext_data')).toBe('1');
-    expect(await ask('select count(*) from pgorbit.members')).toBe('3');
+    expect(await ask('select count(*) from pgorbit.members')).toBe('2');
   });
 
   test('the new system is archived from its beginning, and gets a backup', async () => {
@@ -155,15 +156,11 @@ groups:
       .poll(async () => (await backups()).map(({ major }) => major).sort(), { timeout: 180_000 })
       .toEqual([15, 18]);
     await expect.poll(async () => (await cluster.group()).backups).toBeUndefined();
-    const { archive } = await cluster.group();
+    const { archive, results } = await cluster.group();
     expect(archive).toMatchObject({ state: 'streaming', gap: null });
-    const segments = (await backups()).map(({ systemIdentifier }) =>
-      readdirSync(join(repository, `test-main-${systemIdentifier}`, 'wal')).sort(),
-    );
-    // pg_upgrade numbers the segments on, and restores the schema in the first of them.
-    const numberOf = (name = ''): number => Number.parseInt(name.slice(16, 24), 16);
-    const first = (await backups()).find(({ major }) => major === 18)!;
-    expect(Math.min(...segments[1]!.map(numberOf))).toBeLessThan(numberOf(first.wal[0]!.name));
+    const { systemIdentifier, newEnd } = results[0]!.upgrade!;
+    const [first] = readdirSync(join(repository, `test-main-${systemIdentifier}`, 'wal')).sort();
+    expect(first).toContain(segmentName(1, parseLsn(newEnd!), 2 ** 24));
   });
 
   test('none of that counts as a write, so that it is rolled back without a question', async () => {
