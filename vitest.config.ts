@@ -76,6 +76,7 @@ const LONG = [
   'test/maintenance',
   'test/major-upgrade-cut',
   'test/major-upgrade-after',
+  'test/major-upgrade-followers',
   'test/majority-lost',
   'test/measurements',
   'test/mishaps',

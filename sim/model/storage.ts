@@ -191,6 +191,7 @@ export function dataDirectoryOf(agent: ModelAgent, path: string): DataDirectory 
       folderHere().data = copyOf(own, fork);
       return { fork: lsnOf(fork), from: 0, to: 0, bytes: 0, files: 0, how: 'rewound' };
     },
+    reuse: () => Promise.reject(new PgorbitError('unsafe', 'the simulation has no upgrades')),
     finishClone: async () => undefined,
     async configure({ settings }, _, signal) {
       await agent.pause();

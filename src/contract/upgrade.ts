@@ -13,6 +13,7 @@ import {
   boolean,
   flag,
   list,
+  map,
   nullable,
   number,
   object,
@@ -52,6 +53,8 @@ export const lastUpgrade = objectOf<LastUpgrade>({
   newEnd: text,
   unfinished: flag,
   left: optional(texts),
+  pending: optional(map(number)),
+  loggersWait: flag,
 });
 
 export const finishReport = objectOf<FinishReport>({

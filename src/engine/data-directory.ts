@@ -33,6 +33,8 @@ import { rewind, type RewindOptions, type RewindResult } from './rewind/rewind.t
 import type { AskSource } from './rewind/source.ts';
 import { isEdited, sealed } from './sealed-file.ts';
 import { guardTablespacesTask, placeTablespacesTask, type SegmentEdit } from './tablespaces.ts';
+import { forgetCarried } from './upgrade/carried.ts';
+import { reuseFiles, type ReuseOptions, type ReuseResult } from './upgrade/reuse.ts';
 import { historyOf, positionOnDisk, timelinesOf } from './wal-end.ts';
 
 /** The state of a data directory. */
@@ -86,6 +88,8 @@ export interface DataDirectory {
       'source' | 'sourceName' | 'beforeWriting' | 'onProgress' | 'signal'
     >,
   ): Promise<RewindResult>;
+  /** Fills the data directory after a major upgrade, mostly with links to old files (reuseFiles()). */
+  reuse(options: Omit<ReuseOptions, 'dataDir'>): Promise<ReuseResult>;
   /**
    * Deletes the files in a clone that matter only to the source server, and writes backup_label
    * unless `label` is null.
@@ -194,6 +198,17 @@ const rewindTask = task(
     }),
 );
 
+const reuseTask = task(
+  'reuse',
+  (options: Omit<ReuseOptions, 'source' | 'onProgress' | 'signal'>, { signal, progress, ask }) =>
+    reuseFiles({
+      ...options,
+      source: (statement, params) => ask('source', { statement, params }) as ReturnType<AskSource>,
+      onProgress: progress,
+      signal,
+    }),
+);
+
 /** Files of the source's running server, and of a backup that may be in progress there. */
 const SOURCES_OWN = [
   'postmaster.pid',
@@ -226,6 +241,8 @@ const configure = task(
     const file = join(dataDir, 'standby.signal');
     if (signal === true) await replaceFile(file, '');
     else if (signal === false) await rm(file, { force: true });
+    // This is no reason to prevent a start.
+    if (signal !== null) await forgetCarried(dataDir).catch(() => undefined);
     const changes = await changedFiles(dataDir, written, quorum, keptText);
     const before = written ?? (await keptText(join(dataDir, CONFIG_FILE)));
     const reset = await resetAutoConf(dataDir, before ?? '', settings);
@@ -330,6 +347,17 @@ export function openDataDirectory(account: Account, path: string): DataDirectory
           onProgress,
           answer: async (question, input: { statement: never; params: unknown[] }) =>
             question === 'source' ? source(input.statement, input.params) : beforeWriting(),
+        },
+      ),
+    reuse: async ({ source, onProgress, signal, oldDataDir, ...options }) =>
+      account.run(
+        reuseTask,
+        { ...options, dataDir: await at(), oldDataDir: await reach(oldDataDir, account.user) },
+        {
+          signal,
+          onProgress,
+          answer: (_, input: { statement: never; params: unknown[] }) =>
+            source(input.statement, input.params),
         },
       ),
     finishClone: async (label) => account.run(finishClone, { dataDir: await at(), label }),

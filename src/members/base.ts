@@ -3,6 +3,7 @@ import type { Engine } from '../engine/find.ts';
 import type { Endpoint, Goal, MemberRecord } from '../model/record.ts';
 import type { Restore } from '../model/restore.ts';
 import type { GroupSpec, SecretsDocument } from '../model/spec.ts';
+import type { UpgradeToFollow } from '../model/upgrade.ts';
 import type { Account } from '../system/account.ts';
 import type { EventDraft } from '../system/event.ts';
 import type { Log } from '../system/log.ts';
@@ -89,6 +90,8 @@ export interface Orders {
   isClusterStopped?: true;
   /** Present while the group is paused. */
   pause?: Pause | undefined;
+  /** Present until this member has got the data of a major upgrade. */
+  upgrade?: UpgradeToFollow | undefined;
   /** Present while this member carries out a restore in place. `home` is PGORBIT_HOME. */
   restore?: { wanted: Restore; home: string; isPrimary?: boolean };
   /** The number of a major upgrade whose statistics and extensions are not up to date yet. */

@@ -44,6 +44,12 @@ export interface DatabaseSystem {
   timeline: number;
 }
 
+/** What a member needs in order to reuse its files from before an upgrade. */
+export interface UpgradeToFollow {
+  old: LastUpgrade['old'];
+  primary: { member: string; address: string; port: number };
+}
+
 /** The group's last major upgrade, until it is rolled back. */
 export interface LastUpgrade {
   /** The number of the restore that carried it out. */
@@ -57,6 +63,10 @@ export interface LastUpgrade {
   unfinished?: true;
   /** See `FinishReport.left`. */
   left?: string[];
+  /** The members that have not joined since, each with the incarnation that the switch gave it. */
+  pending?: Record<string, number>;
+  /** Present until the acknowledgements of loggers count, because a replica has the new system. */
+  loggersWait?: true;
 }
 
 /** The engine that a group's data need. */

@@ -11,6 +11,7 @@ import { isIP } from 'node:net';
 import { dirname } from 'node:path';
 import type { Engine } from '../../engine/find.ts';
 import { engineOf, purposeOf } from '../../model/upgrade.ts';
+import { upgradeToFollow } from '../../decide/group/upgrade-followers.ts';
 import { HostEngines } from './engines.ts';
 import {
   needsCertificate,
@@ -299,6 +300,7 @@ export class HostMembers {
       term: record.term,
       record: member,
       pause: pauseOf(record, member.name),
+      upgrade: upgradeToFollow(record, member),
       ...(record.restore?.member === member.name && {
         restore: {
           wanted: record.restore,

@@ -15,14 +15,17 @@
 import { covers, type Context } from './context.ts';
 import { forgetDamage } from './damage.ts';
 import { NO_TERM } from './quorum.ts';
+import { awaitsReplica } from './upgrade-followers.ts';
 import type { MemberRecord, WalPosition } from '../../model/record.ts';
 
 const isProven = ({ record }: Context, member: MemberRecord): boolean =>
   member.provenIn === record.term;
 
 /** The application_name with which a member follows. */
-export const followerName = (context: Context, member: MemberRecord): string =>
-  `${member.name}@${isProven(context, member) ? context.record.term : NO_TERM}`;
+export function followerName(context: Context, member: MemberRecord): string {
+  const counts = isProven(context, member) && !awaitsReplica(context.record, member);
+  return `${member.name}@${counts ? context.record.term : NO_TERM}`;
+}
 
 /**
  * Has the member reinitialized by increasing its incarnation. The new data come from a member whose

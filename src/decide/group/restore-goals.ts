@@ -1,6 +1,7 @@
 /** What the members have to do while a restore in place stops the group and switches its data. */
 import type { Goal, GroupRecord, MemberRecord } from '../../model/record.ts';
 import type { Context } from './context.ts';
+import { followsAtOnce, goalBeforeSwitch } from './upgrade-followers.ts';
 
 /** Whether a restore has stopped the group, or is stopping it. Nothing else is decided then. */
 export const isSwitching = ({ restore }: Pick<GroupRecord, 'restore'>): boolean =>
@@ -18,9 +19,11 @@ export function writersOf({ record }: { record: GroupRecord }): string[] {
 }
 
 /** After the switch, the other members stay down until the primary runs and can be copied. */
-function awaitsPrimary(context: Context, { name, goal, joined }: MemberRecord): boolean {
+function awaitsPrimary(context: Context, own: MemberRecord): boolean {
+  const { name, goal, joined } = own;
   const { restores, primary } = context.record;
   if (restores === undefined || primary === null || name === primary) return false;
+  if (followsAtOnce(context, own)) return false;
   return goal.kind === 'stop' && !joined && context.report(primary)?.ready !== true;
 }
 
@@ -36,7 +39,7 @@ export function restoreGoal(context: Context, own: MemberRecord): Goal | null {
   const { member, prepared, abandoned, writers = [] } = restore;
   // The others receive the last WAL, which the archiver may need from them.
   if (restore.step === 'stop')
-    return writersOf({ record }).includes(name) ? { kind: 'stop' } : goal;
+    return writersOf({ record }).includes(name) ? { kind: 'stop' } : goalBeforeSwitch(context, own);
   if (name !== member || prepared === undefined || abandoned === undefined)
     return goal.kind === 'remove' ? goal : { kind: 'stop' };
   const others = writers.filter((one) => one !== name);

@@ -28,6 +28,7 @@ import { primaryHung } from './stall.ts';
 import { demoted, leaderLost, takeOverSite } from './standby-site.ts';
 import { learnTimelines } from './timelines.ts';
 import { engineInManifest } from './upgrade.ts';
+import { followUpgrade } from './upgrade-followers.ts';
 import { settleVoters } from './voters.ts';
 import { caughtUp } from './witnesses.ts';
 
@@ -75,6 +76,8 @@ export const RULES: Rule[] = [
   { name: 'engine-in-manifest', whilePaused: true, apply: engineInManifest },
   // The primary has brought statistics and extensions up to date after a major upgrade.
   { name: 'upgrade-finished', whilePaused: true, apply: upgradeFinished },
+  // After a major upgrade, a member has the new system, or the loggers have waited long enough.
+  { name: 'follow-upgrade', whilePaused: true, apply: followUpgrade },
   // Local storage: enough members have promised the term, so it is known who has the most WAL.
   { name: 'elect', whilePaused: true, apply: elect },
   // The candidate accepts writes in this term and becomes the primary.

@@ -9,6 +9,7 @@ import { same } from '../../system/same.ts';
 import { archiveSuccessor } from './archive.ts';
 import { covers, type Context } from './context.ts';
 import { newestTimeline } from './timelines.ts';
+import { followersAtSwitch } from './upgrade-followers.ts';
 
 /** How long the primary's agent may be silent while clients wait. A failover can follow then. */
 const SILENT_MS = 10_000;
@@ -98,7 +99,14 @@ export function changeSystem(
     throw new Error(`the upgrade of group ${context.record.group} is not complete`);
   const former = presentSystem(context, restore);
   const old = { systemIdentifier: former.systemIdentifier, ...end };
-  const upgraded: GroupRecord['upgraded'] = { number, old, former, newEnd, unfinished: true };
+  const upgraded: GroupRecord['upgraded'] = {
+    number,
+    old,
+    former,
+    newEnd,
+    unfinished: true,
+    ...followersAtSwitch(context, restore.member),
+  };
   context.change({ systemIdentifier, engine: source.engine, timelines: [], upgraded });
   archiveSuccessor(context, { from: former.systemIdentifier, to: systemIdentifier, end, start: newEnd });
   return former;

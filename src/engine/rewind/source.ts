@@ -23,6 +23,7 @@ const STATEMENTS = {
   state: `SELECT pg_is_in_recovery() AS recovery, current_setting('full_page_writes') AS writes`,
   segment: 'SELECT pg_walfile_name(pg_current_wal_lsn()) AS file',
   insert: 'SELECT pg_current_wal_insert_lsn()::text AS lsn',
+  flush: 'SELECT pg_current_wal_flush_lsn()::text AS lsn',
   checkpoint: 'CHECKPOINT',
   exists: `SELECT (pg_stat_file('pg_wal/' || $1, true)).size IS NOT NULL AS there`,
   /**
@@ -141,6 +142,12 @@ export class RewindSource {
     // would therefore never become consistent.
     const header = segmentOffset(lsn, segmentSize) === LONG_HEADER ? LONG_HEADER : SHORT_HEADER;
     return Number(lsn % BigInt(WAL_PAGE)) === header ? lsn - BigInt(header) : lsn;
+  }
+
+  /** How far the source's WAL is on disk. This may be within a record, at the end of a page. */
+  async flushEnd(): Promise<Lsn> {
+    const [row] = await this.#query<{ lsn: string }>('flush');
+    return parseLsn(row!.lsn);
   }
 
   /**

@@ -6,11 +6,14 @@
  * with all WAL since that checkpoint. It therefore never becomes wrong, also not in a copy.
  */
 import { closeSync, fstatSync, openSync, readdirSync, readSync, statSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
+import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
-import type { Carried } from '../../contract/member-files.ts';
+import { decodeIfSound } from '../../contract/format.ts';
+import { CARRIED, type Carried } from '../../contract/member-files.ts';
+import { exists, readText } from '../../system/durable.ts';
 import { replaceFile } from '../../system/files.ts';
+import { parseLsn, segmentName } from '../../system/lsn.ts';
 import { readControlFile } from '../control.ts';
 import { BLOCK } from '../rewind/paths.ts';
 
@@ -39,7 +42,9 @@ export interface UpgradedPair {
  */
 export async function recordCarried(pair: UpgradedPair): Promise<number> {
   const { newDataDir, oldDataDir } = pair;
-  const { systemIdentifier, checkpoint, redo, timeline } = await readControlFile(newDataDir);
+  const { systemIdentifier, checkpoint, redo, timeline, walLevel } =
+    await readControlFile(newDataDir);
+  if (walLevel === 'minimal') return 0;
   const [oldMajor, newMajor] = await Promise.all([majorOf(oldDataDir), majorOf(newDataDir)]);
   const oldFolders = databaseFolders(oldDataDir, oldMajor);
   const folders: Carried['folders'] = {};
@@ -60,6 +65,17 @@ export async function recordCarried(pair: UpgradedPair): Promise<number> {
   };
   await replaceFile(join(newDataDir, CARRIED_FILE), JSON.stringify(carried));
   return count;
+}
+
+/** Deletes the record once it is useless, because the WAL since its checkpoint has been removed. */
+export async function forgetCarried(dataDir: string): Promise<void> {
+  const file = join(dataDir, CARRIED_FILE);
+  const text = await readText(file);
+  if (text === null) return;
+  const start = decodeIfSound(CARRIED, text, file)?.start;
+  const { walSegmentSize } = await readControlFile(dataDir);
+  const first = start && segmentName(start.timeline, parseLsn(start.redo), walSegmentSize);
+  if (first === undefined || !(await exists(join(dataDir, 'pg_wal', first)))) await rm(file);
 }
 
 export const majorOf = async (dataDir: string): Promise<string> =>

@@ -11,7 +11,7 @@ import { sourceAt } from './source.ts';
 /** SQLSTATE invalid_password ("PostgreSQL Error Codes"). */
 const WRONG_PASSWORD = '28P01';
 
-type Parts = Pick<Member, 'place' | 'environment' | 'orders'>;
+type Parts = Pick<Member, 'place' | 'environment' | 'orders' | 'folder'>;
 
 export class Connections {
   readonly #member: Parts;
@@ -36,7 +36,7 @@ export class Connections {
    * agent's login. Connecting by Unix socket also takes half as long.
    */
   own(): PostgresClient {
-    const target = `${this.#port} ${this.#passwordsBack} ${this.#byAddress}`;
+    const target = `${this.#port} ${this.#passwordsBack} ${this.#byAddress} ${superuserSettings(this.#ownMajor).length}`;
     if (this.#own?.target !== target) {
       void this.#own?.client.close();
       this.#own = { client: this.toSelf(), target };
@@ -104,20 +104,34 @@ export class Connections {
     return { member, address: socketDir, port: this.#port };
   }
 
+  /**
+   * After a major upgrade, the member's server is older than its orders until it has been stopped.
+   * The formats of pg_control are named after the version that has introduced them, and 16 has
+   * that of 13.
+   */
+  get #ownMajor(): number {
+    const { folder, orders } = this.#member;
+    const control = folder.lastLook?.control;
+    return control !== undefined && 'pgControlVersion' in control
+      ? Math.floor(control.pgControlVersion / 100)
+      : orders.engine.major;
+  }
+
   get #port(): number {
     return this.#listening ?? this.#member.orders.record.port;
   }
 
   #connect(endpoint: Endpoint, database: string, account: Account, plain: boolean): PostgresClient {
-    const { environment, orders } = this.#member;
+    const { environment, orders, place } = this.#member;
     const source = sourceAt(environment.secrets, endpoint);
+    const isOwn = endpoint.member === place.member && endpoint.site === undefined;
     return environment.machine.connect({
       host: endpoint.address,
       port: endpoint.port,
       ...account,
       ...(source && foreignTarget(source)),
       database,
-      settings: superuserSettings(orders.engine.major),
+      settings: superuserSettings(isOwn ? this.#ownMajor : orders.engine.major),
       remoteTls: source ? undefined : orders.tls?.remote,
       plain,
     });

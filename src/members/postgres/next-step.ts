@@ -303,12 +303,15 @@ function follow({ facts, member, term }: StepInput): Step {
  * The order matters: first the member stops accepting writes, then it can no longer send
  * acknowledgements to its upstream, and only then its WAL position is read and reported.
  */
-function promise({ facts, term }: StepInput, goal: Of<'promise'>): Step {
+function promise({ facts, member, term }: StepInput, goal: Of<'promise'>): Step {
   if (facts.process === 'stopping') return finishStop;
   if (facts.process === 'ready' && (facts.inRecovery === false || facts.promotionAsked))
     return { do: 'stop', mode: 'immediate' };
   // Stop first: only a stopped server's promise has the flag `astray`, which marks diverged WAL.
   if (facts.astray && facts.process !== 'none') return { do: 'stop', mode: 'immediate' };
+  // Outdated data have no vote, and may be of another major version than the configuration.
+  if (facts.process !== 'none' && (facts.data?.incarnation ?? Infinity) < member.incarnation)
+    return { do: 'stop', mode: 'fast' };
   // A standby that is still starting may yet connect to its old upstream.
   if (facts.process === 'starting')
     return facts.data?.standbySignal ? waiting : { do: 'stop', mode: 'immediate' };

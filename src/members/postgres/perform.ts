@@ -11,6 +11,7 @@ import type { Member } from './member.ts';
 import type { Step } from './next-step.ts';
 import { attach, type AttachTimes } from './steps/attach.ts';
 import { attachByCopy } from './steps/attach-copy.ts';
+import { attachByReuse } from './steps/attach-reuse.ts';
 import { createSystem } from './steps/create.ts';
 import { awaitStatements } from './steps/drain.ts';
 import { switchData } from './steps/restore.ts';
@@ -80,7 +81,10 @@ export async function perform(
       if (orders.record.reinit !== undefined) await replaceDamagedRuntime(member);
       const cloner = member.storage.clonerOf(orders.goal.base ?? orders.goal.upstream);
       const cloned = cloner === null ? null : await attach(member, cloner, order, signal);
-      const times = cloned ?? (await attachByCopy(member, order, signal));
+      const times =
+        cloned ??
+        (await attachByReuse(member, order, signal)) ??
+        (await attachByCopy(member, order, signal));
       return { ...times, at: member.now() };
     }
     case 'rewind':

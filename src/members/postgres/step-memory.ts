@@ -8,6 +8,8 @@ export class StepMemory {
   #checkpointedFor: string | null = null;
   /** The incarnation for which a rewind failed. */
   #rewindFailedFor = 0;
+  /** The incarnation for which the files from before a major upgrade could not be reused. */
+  reuseFailedFor = 0;
   #removed = false;
   #verified: { term: number; position: WalPosition } | null = null;
 

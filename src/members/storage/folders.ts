@@ -90,6 +90,12 @@ export abstract class Folders {
     return (await this.asides()).length > 0;
   }
 
+  async dispensable(): Promise<string | null> {
+    const incarnations = (await this.asides()).map((suffix) => Number(suffix.slice(ASIDE.length)));
+    const last = Math.max(0, ...incarnations.filter(Number.isInteger));
+    return last === 0 ? null : this.pathOf(`${ASIDE}${last}`);
+  }
+
   async kept(): Promise<string[]> {
     return (await this.asides()).filter(isKept).map((suffix) => this.pathOf(suffix));
   }

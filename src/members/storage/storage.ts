@@ -78,6 +78,8 @@ export interface MemberStorage {
    * @param kept data up to this incarnation remain until a person deletes them, or until remove()
    */
   setAside(kept?: MemberRecord['kept']): Promise<void>;
+  /** The folder that was set aside last, of those that dropAside() will delete; null if none. */
+  dispensable(): Promise<string | null>;
   /** Where the data are that remain in this way. */
   kept(): Promise<string[]>;
   /**
