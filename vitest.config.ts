@@ -46,6 +46,7 @@ const LONG = [
   'src/engine/builds/builds',
   'src/engine/rewind/cases',
   'src/engine/rewind/refuse',
+  'src/engine/upgrade/cases',
   'src/members/postgres/views/install',
   'src/wal/scan',
   'test/adopt-hosts',

@@ -1,7 +1,7 @@
 /**
  * Runs one benchmark: `npm run bench -- NAME [--json] [--quick] [--scales 10,100] [--fs btrfs,xfs]
  * [--rounds N] [--groups shared,quorum] [--receivers standby,standby_tls]
- * [--steps switchover] [--volumes local,network]`.
+ * [--steps switchover] [--volumes local,network] [--sizes 1,10]`.
  */
 import { parseArgs } from 'node:util';
 import { ensureBuilt } from '../test/support/built.ts';
@@ -21,6 +21,7 @@ const BENCHES: Record<string, () => Promise<{ bench: Bench }>> = {
   monitoring: () => import('./monitoring.ts'),
   commit: () => import('./commit.ts'),
   up: () => import('./up.ts'),
+  upgrade: () => import('./upgrade.ts'),
   scale: () => import('./scale.ts'),
   router: () => import('./router.ts'),
   'router-failover': () => import('./router-failover.ts'),
@@ -34,6 +35,7 @@ const { values, positionals } = parseArgs({
     json: { type: 'boolean', default: false },
     quick: { type: 'boolean', default: false },
     scales: { type: 'string' },
+    sizes: { type: 'string' },
     fs: { type: 'string' },
     volumes: { type: 'string' },
     rounds: { type: 'string' },
@@ -54,7 +56,7 @@ async function main(): Promise<number> {
   const load = BENCHES[name];
   if (load === undefined || positionals.length > 1) {
     console.error(
-      `usage: npm run bench -- NAME [--json] [--quick] [--scales N,N] [--fs btrfs,xfs] [--rounds N] [--groups shared,quorum] [--receivers standby,standby_tls] [--steps switchover] [--volumes local,network]\nNAME is one of: ${Object.keys(BENCHES).join(', ')}`,
+      `usage: npm run bench -- NAME [--json] [--quick] [--scales N,N] [--fs btrfs,xfs] [--rounds N] [--groups shared,quorum] [--receivers standby,standby_tls] [--steps switchover] [--volumes local,network] [--sizes GB,GB]\nNAME is one of: ${Object.keys(BENCHES).join(', ')}`,
     );
     return 2;
   }

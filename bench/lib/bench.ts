@@ -12,7 +12,10 @@ export interface BenchContext {
    * receivers of WAL or steps. An omitted option restricts nothing.
    */
   only: Partial<
-    Record<'scales' | 'fs' | 'volumes' | 'rounds' | 'groups' | 'receivers' | 'steps', string>
+    Record<
+      'scales' | 'sizes' | 'fs' | 'volumes' | 'rounds' | 'groups' | 'receivers' | 'steps',
+      string
+    >
   >;
   /** Prints a line about the progress to standard error. */
   say: (text: string) => void;

@@ -2,7 +2,7 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { runProgram } from '../../test/support/program.ts';
+import { startProgram } from '../../test/support/program.ts';
 import { tool } from './pgbench.ts';
 
 interface Logged {
@@ -12,14 +12,21 @@ interface Logged {
   endedAt: number;
 }
 
-/** @param input the script, for the argument `--file=-` */
+/**
+ * @param input the script, for the argument `--file=-`
+ * @param over ends a run with `--time` early
+ */
 export async function loggedRun(
   args: string[],
   input?: string,
+  over?: AbortSignal,
 ): Promise<{ transactions: Logged[]; stdout: string; stderr: string }> {
   const cwd = mkdtempSync(join(tmpdir(), 'pgorbit-pgbench-'));
   try {
-    const ended = await runProgram(tool('pgbench'), ['-n', '--log', ...args], { cwd, input });
+    const running = startProgram(tool('pgbench'), ['-n', '--log', ...args], { cwd, input });
+    // With this signal, pgbench completes its transactions and its log.
+    over?.addEventListener('abort', () => void running.stop('SIGALRM'));
+    const ended = await running.ended;
     const transactions = readdirSync(cwd)
       .flatMap((file) => readFileSync(join(cwd, file), 'utf8').split('\n').slice(0, -1))
       .map((line) => {

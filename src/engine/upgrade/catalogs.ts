@@ -12,10 +12,10 @@ import { DATABASE_NAMES, OWN_OBJECTS, PATIENT } from './survey.ts';
  */
 const COLUMN_VERSION = 'pg_attver';
 
-export const knowsColumnVersions = async ({ bin }: Build): Promise<boolean> =>
+export const knowsColumnVersions = async ({ bin }: Pick<Build, 'bin'>): Promise<boolean> =>
   (await readFile(join(bin, 'postgres'))).includes(COLUMN_VERSION);
 
-const DROP_COLUMN_VERSIONS = `update pg_attribute
+export const DROP_COLUMN_VERSIONS = `update pg_attribute
   set attoptions = nullif(array(select one from unnest(attoptions) one where not starts_with(one, '${COLUMN_VERSION}=')), '{}')
   where attrelid >= 16384 and strpos(attoptions::text, '${COLUMN_VERSION}=') > 0`;
 

@@ -61,6 +61,11 @@ export function dataObstacles(survey: Survey, { oldMajor }: Circumstances): Obst
         `there are prepared transactions: ${names}. End them with COMMIT PREPARED or ROLLBACK PREPARED`,
     ),
     ...about(
+      survey.waysBack,
+      (names) =>
+        `a copy of the data directory would use the primary's own files, because of ${names}. Move those files into the data directory`,
+    ),
+    ...about(
       installUser.canLogin ? [] : [installUser],
       (name) => `pg_upgrade connects as ${name}, who may not log in. Run ALTER ROLE with LOGIN`,
     ),

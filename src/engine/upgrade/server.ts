@@ -1,5 +1,5 @@
 /** The servers that run on an upgrade's copies of the data. Nobody else can reach them. */
-import { open, writeFile } from 'node:fs/promises';
+import { open, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';
 import { readTail } from '../../system/files.ts';
@@ -52,8 +52,12 @@ export async function isolate(
   more: Record<string, string> = {},
 ): Promise<void> {
   const own = settingLines({ ...scratchSettings(major), ...more });
-  await writeFile(join(dataDir, AUTO_CONF_FILE), `${altered}\n${own}`);
-  await writeFile(join(dataDir, 'pg_hba.conf'), 'local all all trust\n');
+  const files = { [AUTO_CONF_FILE]: `${altered}\n${own}`, 'pg_hba.conf': 'local all all trust\n' };
+  for (const [name, text] of Object.entries(files)) {
+    // In a clone, it may be a link to a file of the primary.
+    await rm(join(dataDir, name), { force: true });
+    await writeFile(join(dataDir, name), text);
+  }
 }
 
 export interface ServerPlan {

@@ -1,5 +1,6 @@
 /** Asks the running primary for everything that decides whether and how it can be upgraded. */
-import { basename } from 'node:path';
+import { readdir } from 'node:fs/promises';
+import { basename, join } from 'node:path';
 import { AUTO_CONF_FILE, CONFIG_FILE } from '../config.ts';
 import { isProtected } from '../settings.ts';
 import { SqlSession, superuserSettings } from '../sql.ts';
@@ -40,6 +41,8 @@ export interface Survey {
   baseSettings: Record<string, string>;
   /** The settings of ALTER SYSTEM. */
   autoSettings: Record<string, string>;
+  /** Settings and links by which a copy would use the primary's own files. */
+  waysBack: string[];
   /** The names that ALTER ROLE and ALTER DATABASE have set. */
   sessionSettings: string[];
   databases: Database[];
@@ -109,7 +112,7 @@ export async function onPrimary<T>(
   }
 }
 
-type SystemRow = Omit<Survey, 'baseSettings' | 'autoSettings' | 'databases'> & {
+type SystemRow = Omit<Survey, 'baseSettings' | 'autoSettings' | 'databases' | 'waysBack'> & {
   lines: { file: string; name: string; value: string }[];
   names: string[];
 };
@@ -133,9 +136,25 @@ export async function surveyPrimary(job: UpgradeJob): Promise<Survey> {
   return {
     ...system,
     databases,
+    waysBack: [
+      ...lines.filter(({ name }) => PLACES.has(name)).map(({ name }) => `the setting ${name}`),
+      ...(await linksIn(job.primary.dataDir)).map((name) => `the link ${name}`),
+    ],
     baseSettings: settingsOf((file) => file !== CONFIG_FILE && file !== AUTO_CONF_FILE),
     autoSettings: settingsOf((file) => file === AUTO_CONF_FILE),
   };
+}
+
+const PLACES = new Set(['data_directory', 'hba_file', 'external_pid_file']);
+
+/** The folders with data that are links, except those that a base backup follows. */
+async function linksIn(dataDir: string): Promise<string[]> {
+  const links = async (folder: string): Promise<string[]> =>
+    (await readdir(join(dataDir, folder), { withFileTypes: true }))
+      .filter((entry) => entry.isSymbolicLink())
+      .map(({ name }) => join(folder, name));
+  const top = (await links('')).filter((name) => /^(base|global|pg_(?!wal$|log$)\w+)$/.test(name));
+  return [...top, ...(await links('base'))];
 }
 
 /** Decodes with a temporary copy of the slot. If that is not possible, the slot counts as behind. */

@@ -92,14 +92,14 @@ class Upgrade {
     const from = job.primary.dataDir;
     const twin = await this.#startTwin();
     const site = twin?.plan.site ?? (await this.#cloneRunning());
-    await this.#step('complete the copy', async () => {
-      await twin?.server.stop();
-      if (twin === null) return;
-      // Only for the time that it takes. A file may be deleted meanwhile.
-      await eachOf(filesBeyondWal(from, job.builds.old.major, true), 4, (file) =>
-        copyFile(join(from, file), join(site.trash, file.replaceAll('/', '-'))).catch(() => {}),
-      );
-    });
+    if (twin !== null)
+      await this.#step('complete the copy', async () => {
+        await twin.server.stop();
+        // Only for the time that it takes. A file may be deleted meanwhile.
+        await eachOf(filesBeyondWal(from, job.builds.old.major, true), 4, (file) =>
+          copyFile(join(from, file), join(site.trash, file.replaceAll('/', '-'))).catch(() => {}),
+        );
+      });
     this.#host.progress({ doing: 'recover the copy', detail: '' });
     await rm(join(site.old, 'standby.signal'), { force: true });
     // The replay of CREATE TABLESPACE would use the primary's location (tablespaces.ts).
