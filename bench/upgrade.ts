@@ -2,11 +2,14 @@
  * Measures the pause of `pgorbit upgrade --major` that clients of a router see, beside the forecast
  * of its rehearsal, and beside the same steps as bare commands.
  */
+import { readFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import type { MajorOutcome } from '../src/control/operate/major-upgrade.ts';
 import { volumeSettings } from '../src/engine/settings.ts';
 import { fullBuild } from '../src/engine/testing/full-builds.ts';
 import { PgorbitError } from '../src/system/errors.ts';
+import { memberDir } from '../src/system/home.ts';
 import { TestCluster } from '../test/support/cluster.ts';
 import { LONG_LEASE, quorumManifest, sharedManifest } from '../test/support/manifest.ts';
 import { makeTestVolume } from '../test/support/volume.ts';
@@ -144,6 +147,9 @@ async function measure({ say }: BenchContext, { group, fs, gb }: Case): Promise<
     say(`forecast: ${shown(Object.fromEntries(steps.map(({ name, ms }) => [name, ms])))}`);
     const [{ status }, seen] = await underWrites(uri, upgrade);
     say(`pause: ${seconds(seen.pauseMs)} s${seen.errors.map((error) => `; ${error}`).join('')}`);
+    const log = join(memberDir(cluster.home, cluster.name, 'h1', 'main', 'n1'), 'log/upgrade.log');
+    const timed = [...(await readFile(log, 'utf8')).matchAll(/^\S+Z (.+): (\d+) ms$/gm)];
+    say(`of these: ${shown(Object.fromEntries(timed.map(([, name, ms]) => [name, Number(ms)])))}`);
     const written = Number(await psql(uri, 'select count(*) from pgbench_history'));
 
     const { secrets } = await cluster.call('GET /v1/secrets', {});
