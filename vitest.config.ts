@@ -55,6 +55,7 @@ const LONG = [
   'test/adopt-refusals',
   'test/backup-schedule',
   'test/bad-input',
+  'test/builds',
   'test/change',
   'test/changed-servers',
   'test/changes-of-primary',

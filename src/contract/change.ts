@@ -30,6 +30,7 @@ const accepted = objectOf<Accepted>({
   id: text,
   command: text,
   digest: optional(text),
+  unchecked: optional(texts),
   added: texts,
   removed: texts,
   restarts: texts,

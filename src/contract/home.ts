@@ -1,5 +1,6 @@
 /** The files of administrators and agents in PGORBIT_HOME, and the tokens. */
 import { origin } from './adoption.ts';
+import type { BuildSource } from '../model/build.ts';
 import type { OrbitEvent } from '../system/event.ts';
 import { format, type Decoded } from './format.ts';
 import { agentAddresses, noticeFields } from './parts.ts';
@@ -16,6 +17,7 @@ import {
   texts,
   numberOrNull,
   type TypeOf,
+  word,
 } from './schema.ts';
 import { clusterSpec, migrateSpecIn } from './spec.ts';
 
@@ -37,6 +39,19 @@ export const AGENT_CONFIG = format({
   }),
 });
 export type AgentConfig = Decoded<typeof AGENT_CONFIG>;
+
+/** HOST/agent/builds.json: for each major version, the build that the host has found by itself. */
+export const CHOSEN_BUILDS = format({
+  version: 1,
+  schema: object({
+    builds: list(object({ major: number, bin: text, source: word<BuildSource>() })),
+  }),
+  damaged: {
+    code: 'state-corrupt',
+    hint: 'set engine.bin to the build that the cluster uses, and delete the file',
+  },
+});
+export type ChosenBuilds = Decoded<typeof CHOSEN_BUILDS>;
 
 /** HOST/agent/dismissed.json: why this machine no longer belongs to the cluster. */
 export const NOTICE = format({ version: 1, schema: object(noticeFields) });

@@ -1,15 +1,16 @@
 /** Finds the PostgreSQL installations of a machine. */
-import { readdir, realpath, stat } from 'node:fs/promises';
-import { delimiter, join } from 'node:path';
+import { readdir, stat } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
 import { PgorbitError } from '../system/errors.ts';
 import type { BuildSource } from '../model/build.ts';
 import type { EngineSpec } from '../model/spec.ts';
 import { embeddedPackage, embeddedSource, installEmbedded } from './embedded.ts';
 import { NEWEST, NEWEST_BY_DEFAULT, OLDEST, SUPPORTED } from '../model/versions.ts';
 import { citusIn, howToInstallCitus, OLDEST_CITUS } from './citus.ts';
+import { exists } from '../system/durable.ts';
+import { DEBIAN, LAYOUTS, packagesIn, partialMark, type Layout } from './builds/layouts.ts';
 import { run } from '../system/programs.ts';
 
-const DEBIAN = '/usr/lib/postgresql';
 /** npm may still be writing a package whose `postgres` changed more recently than this. */
 const SETTLED_MS = 10_000;
 
@@ -35,6 +36,7 @@ async function engineIn(bin: string, source: Engine['source']): Promise<Engine |
   const tools = new Set(await readdir(bin).catch(() => []));
   if (!tools.has('postgres') || !tools.has('initdb')) return null;
   try {
+    if (await exists(partialMark(dirname(bin)))) return null;
     const parsed = parseVersion(
       (await run(join(bin, 'postgres'), ['--version'], { timeout: 20_000 })).stdout,
     );
@@ -46,25 +48,32 @@ async function engineIn(bin: string, source: Engine['source']): Promise<Engine |
 
 const supported = (engine: Engine): boolean => engine.major >= OLDEST && engine.major <= NEWEST;
 
-async function debianEngines(): Promise<Engine[]> {
-  const names = await readdir(DEBIAN).catch(() => []);
-  const found = await Promise.all(
-    names
-      .filter((name) => /^\d+$/.test(name))
-      .map((name) => engineIn(join(DEBIAN, name, 'bin'), 'debian')),
-  );
-  return found.filter((engine) => engine !== null).sort((a, b) => b.major - a.major);
-}
+/** The layouts that are searched, in the order of preference. A conda environment has to be named. */
+const SEARCHED: readonly Layout[] = ['installed', 'debian', 'path', 'redhat'];
 
-async function pathEngines(): Promise<Engine[]> {
-  const folders = new Set<string>();
-  for (const folder of (process.env['PATH'] ?? '').split(delimiter)) {
-    if (folder === '') continue;
-    const real = await realpath(folder).catch(() => null);
-    if (real !== null) folders.add(real);
+const packagesOf = ({ bin }: Engine): number => packagesIn(basename(dirname(bin))).length;
+
+/**
+ * The supported builds of these layouts, those of each layout with the newest major version first.
+ * Of pgorbit's own installations, the one with the most packages and then the newest comes first.
+ */
+export async function enginesOf(layouts: readonly Layout[], home: string): Promise<Engine[]> {
+  const seen = new Set<string>();
+  const all: Engine[] = [];
+  for (const layout of layouts) {
+    const folders = (await LAYOUTS[layout](home)).filter((bin) => !seen.has(bin) && seen.add(bin));
+    const found = (await Promise.all(folders.map((bin) => engineIn(bin, layout)))).flatMap(
+      (engine) => (engine !== null && supported(engine) ? [engine] : []),
+    );
+    if (layout === 'installed')
+      found.sort(
+        (a, b) =>
+          packagesOf(b) - packagesOf(a) ||
+          b.version.localeCompare(a.version, 'en', { numeric: true }),
+      );
+    all.push(...found.sort((a, b) => b.major - a.major));
   }
-  const found = await Promise.all([...folders].map((folder) => engineIn(folder, 'path')));
-  return found.filter((engine) => engine !== null).sort((a, b) => b.major - a.major);
+  return all;
 }
 
 /**
@@ -87,18 +96,6 @@ async function embeddedEngine(home: string, major: number | null): Promise<Engin
 }
 
 /**
- * All installed versions: first Debian's packages, then those on the PATH, each with the newest
- * version first.
- */
-async function installedEngines(): Promise<Engine[]> {
-  const debian = await debianEngines();
-  const seen = new Set(debian.map((engine) => engine.bin));
-  return [...debian, ...(await pathEngines()).filter((engine) => !seen.has(engine.bin))].filter(
-    supported,
-  );
-}
-
-/**
  * All supported PostgreSQL installations of this machine. The embedded ones, which come last, are
  * copied to `home` if necessary.
  */
@@ -108,7 +105,7 @@ export async function listEngines(home: string): Promise<Engine[]> {
     const engine = await embeddedEngine(home, major);
     if (engine !== null && supported(engine)) embedded.set(engine.bin, engine);
   }
-  return [...(await installedEngines()), ...embedded.values()];
+  return [...(await enginesOf(SEARCHED, home)), ...embedded.values()];
 }
 
 async function engineInFolder(bin: string, version: number | null): Promise<Engine> {
@@ -135,8 +132,12 @@ async function engineInFolder(bin: string, version: number | null): Promise<Engi
   return engine;
 }
 
-async function engineWithCitus({ bin, version }: EngineSpec): Promise<Engine> {
-  const all = bin === null ? await installedEngines() : [await engineInFolder(bin, version)];
+async function engineWithCitus(
+  { bin, version }: EngineSpec,
+  layouts: readonly Layout[],
+  home: string,
+): Promise<Engine> {
+  const all = bin === null ? await enginesOf(layouts, home) : [await engineInFolder(bin, version)];
   for (const engine of all.sort((a, b) => b.major - a.major))
     if (
       engine.major === (version ?? engine.major) &&
@@ -161,26 +162,59 @@ function refuseUnsupported(major: number, what: string): void {
   });
 }
 
+type Chosen = Pick<Engine, 'major' | 'bin' | 'source'>;
+
+/** Finds an earlier choice again. A new minor release may have given it another folder. */
+async function engineAsChosen({ major, bin, source }: Chosen, home: string): Promise<Engine> {
+  const onPath = source === 'path' ? await enginesOf(['debian', 'path'], home) : [];
+  const candidates =
+    source === 'embedded'
+      ? [await embeddedEngine(home, major), await engineIn(bin, source)]
+      : [
+          ...onPath.filter((one) => one.bin === bin),
+          ...onPath.filter((one) => one.source === source),
+          await engineIn(bin, source),
+        ];
+  const found = candidates.find((one) => one?.major === major);
+  if (found != null) return found;
+  throw new PgorbitError(
+    'engine-missing',
+    `this host runs the cluster with the PostgreSQL ${major} in ${bin}, which is missing or does not work`,
+    {
+      hint: 'install it again, or set engine.bin to another build: `pgorbit engine ls` shows them',
+    },
+  );
+}
+
 /**
  * Chooses the PostgreSQL for a manifest: the folder that it specifies, otherwise the newest
- * installed version up to 18 (with Debian's packages before the PATH), and the embedded one only if
- * no other fits. If the manifest specifies a version, it must match. Throws `engine-missing` with
- * the places that were searched and a command that installs PostgreSQL.
+ * installed version up to 18, and the embedded one only if no other fits. If the manifest specifies
+ * a version, it must match. Throws `engine-missing` with the places that were searched and a command
+ * that installs PostgreSQL. For existing data, use engineOfCluster() of builds/chosen.ts.
+ * @param earlier the build that was found before; or that pgorbit 0.1.0, which knew fewer layouts,
+ * has found one
  */
-export async function findEngine(spec: EngineSpec, home: string): Promise<Engine> {
-  if (spec.needsCitus) return engineWithCitus(spec);
+export async function findEngine(
+  spec: EngineSpec,
+  home: string,
+  earlier?: Chosen | 'as-first-release',
+): Promise<Engine> {
+  if (spec.bin === null && typeof earlier === 'object') return engineAsChosen(earlier, home);
+  const layouts = earlier === undefined ? SEARCHED : (['debian', 'path'] as const);
+  if (spec.needsCitus) return engineWithCitus(spec, layouts, home);
   if (spec.bin !== null) return engineInFolder(spec.bin, spec.version);
   if (spec.version !== null)
     refuseUnsupported(spec.version, `the manifest requires PostgreSQL ${spec.version}`);
   const fits = ({ major }: Engine): boolean =>
     spec.version === null ? major <= NEWEST_BY_DEFAULT : major === spec.version;
-  const installed = await installedEngines();
+  const installed = await enginesOf(layouts, home);
   const best = installed
     .filter(fits)
     .reduce<Engine | null>((a, b) => (a === null || b.major > a.major ? b : a), null);
   if (best !== null) return best;
   const embedded = await embeddedEngine(home, spec.version);
   if (embedded !== null && supported(embedded) && fits(embedded)) return embedded;
+  if (earlier !== undefined) return findEngine(spec, home);
 
   const others = [...installed, ...(embedded === null ? [] : [embedded])].map(
     (engine) => `${engine.version} in ${engine.bin}`,
@@ -188,10 +222,10 @@ export async function findEngine(spec: EngineSpec, home: string): Promise<Engine
   const wanted = spec.version === null ? 'PostgreSQL' : `PostgreSQL ${spec.version}`;
   throw new PgorbitError(
     'engine-missing',
-    `could not find ${wanted} in ${DEBIAN}/*/bin, the PATH or the npm package ${embeddedPackage()}` +
+    `could not find ${wanted} in ${DEBIAN}/*/bin, /usr/pgsql-*/bin, the PATH or the npm package ${embeddedPackage()}` +
       `${others.length === 0 ? '' : `; found ${others.join(', ')}`}`,
     {
-      hint: `apt-get install postgresql-${spec.version ?? NEWEST_BY_DEFAULT}, or ${
+      hint: `pgorbit engine install ${spec.version ?? NEWEST_BY_DEFAULT}, or apt-get install postgresql-${spec.version ?? NEWEST_BY_DEFAULT}, or ${
         (spec.version ?? 0) > NEWEST_BY_DEFAULT
           ? `take it from npm as docs/manifest.md describes under "engine"`
           : `npm install ${embeddedPackage()}`

@@ -294,6 +294,7 @@ export interface ChangeRequest {
   revision?: number;
   dryRun?: boolean;
   restart?: boolean;
+  willReindex?: boolean;
   id?: string;
   command?: string;
   founding?: Founding;

@@ -51,6 +51,8 @@ export interface Accepted extends Edited {
   command: string;
   /** A hash of what was asked for, which tells a repetition from another request with this id. */
   digest?: string;
+  /** The hosts that join only later, and whose builds of PostgreSQL are checked at the end. */
+  unchecked?: string[];
   changes: Change[];
 }
 

@@ -24,6 +24,8 @@ const argumentsFor = (folder: string): Record<string, string> => ({
   down: '--cluster other',
   destroy: '',
   doctor: '',
+  'engine ls': '',
+  'engine install': '14',
   version: '',
   sql: '-c table\tvisits',
   psql: '-c select',

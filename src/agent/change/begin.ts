@@ -135,7 +135,7 @@ function begin(agent: Agent, request: ChangeRequest, manner: Manner): Promise<Ch
     const said =
       document === null || joins
         ? { notes: [], warnings: [] }
-        : await checkChange(agent, document.spec, wanted, status);
+        : await checkChange(agent, document.spec, wanted, status, request.willReindex === true);
     if (draining !== null && !joins)
       said.warnings.push(
         `this cancels \`${draining.request.command}\`, which is still moving rows`,
@@ -179,14 +179,18 @@ async function accept(
 ): Promise<Accepted> {
   const before = agent.view.cluster?.document;
   const { manifest, spec, ...effects } = wanted;
+  const departure = departureIn(agent, request, status);
+  const unchecked = Object.keys(before === undefined ? {} : spec.hosts).filter(
+    (name) => name === departure?.host || !status.agents.some(({ host }) => host === name),
+  );
   const accepted = {
     id: request.id ?? newChangeId(),
     command,
     digest: digestOfRequest(request),
     ...effects,
+    ...(unchecked.length > 0 && request.willReindex !== true && { unchecked }),
   };
   const reset = resetFor(request.edit, spec);
-  const departure = departureIn(agent, request, status);
   if (reset !== null || departure !== null) requireChanges(status);
   await settlePorts(agent, spec, status);
   await found(agent, request.founding ?? {});
@@ -253,7 +257,7 @@ function retiringAgents(agent: Agent, { spec }: Wanted): ChangeWork['retiring'] 
 }
 
 function answerFor({ view, changes }: Agent, request: Accepted): ChangePlan {
-  const { command: _, digest: __, ...accepted } = request;
+  const { command: _, digest: __, unchecked: ___, ...accepted } = request;
   const { pending } = changes.document;
   const { manifest, spec } = pending?.request.id === accepted.id ? pending : view.cluster!.document;
   const revision = view.cluster?.revision ?? 0;

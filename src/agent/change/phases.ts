@@ -20,6 +20,7 @@ import { RpcClient } from '../rpc/client.ts';
 import { drainDatanodes } from '../shards/drain.ts';
 import { shardServers, type Mover, type ShardServers } from '../shards/servers.ts';
 import { currentStatus } from '../status/current-status.ts';
+import { checkJoinedHosts } from './builds.ts';
 import { inForce, withoutRunning } from './document.ts';
 import { putInForce } from './in-force.ts';
 import { describeTask, requestFor } from './tasks.ts';
@@ -178,7 +179,13 @@ async function verify({ agent, document }: Attempt): Promise<ChangeDocument | Wa
   const waiting = missing(status, specOf(agent));
   if (waiting.length === 0)
     waiting.push(...(await unknownToCitus(agent, status).catch((error: Error) => [error.message])));
-  return waiting.length > 0 ? { waiting, stuck: isBroken(status) } : withoutRunning(document, null);
+  if (waiting.length > 0) return { waiting, stuck: isBroken(status) };
+  const running = document.running!;
+  const hosts = running.requests.flatMap(({ unchecked = [] }) => unchecked);
+  const unfit = hosts.length === 0 ? [] : await checkJoinedHosts(agent, hosts, status);
+  for (const message of unfit) agent.tell({ level: 'warning', kind: 'build-unfit', message });
+  const warnings = [...running.warnings, ...unfit];
+  return withoutRunning({ ...document, running: { ...running, warnings } }, null);
 }
 
 /** Goes on with the first phase after `settle` that has work left. */

@@ -21,6 +21,7 @@ import { refuseUnstartable, startNeeds } from '../host/start-needs.ts';
 import { refuseUndrainable } from '../shards/drain.ts';
 import { ofLeading } from '../site/leading.ts';
 import { checkHosts, hostsToCheck } from './ask-hosts.ts';
+import { checkBuilds } from './builds.ts';
 import { serversOf } from './phases.ts';
 
 /** The first release whose agents check their hosts, and continue a change when they lead. */
@@ -121,6 +122,7 @@ export async function checkChange(
   before: ClusterSpec,
   { spec: after, changes }: Wanted,
   status: StatusDocument,
+  willReindex: boolean,
 ): Promise<{ notes: string[]; warnings: string[] }> {
   if (changes.length === 0) return { notes: [], warnings: [] };
   requireChanges(status);
@@ -135,12 +137,16 @@ export async function checkChange(
   const { engine } = agent.members;
   if (answers.length === 0 && hosts.length > 0 && engine !== null)
     await refuseBadSettings(engine, after);
+  const aboutBuilds = await checkBuilds({ agent, before, after, status, willReindex });
   await refuseUnstartable(before, after, () => ofLeading(agent, startNeeds));
   if (agent.view.cluster?.document.stopped === false)
     await refuseUndrainable(serversOf(agent, status), before, after);
   if (after.engine.bin === null) after.engine.version ??= answers[0]?.major ?? null;
   return {
     notes: [...new Set([...answers.flatMap(({ notes }) => notes), ...notesOn(after)])],
-    warnings: silent.map((host) => `host ${host} was not checked: its agent does not answer`),
+    warnings: [
+      ...silent.map((host) => `host ${host} was not checked: its agent does not answer`),
+      ...aboutBuilds,
+    ],
   };
 }

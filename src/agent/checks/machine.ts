@@ -5,7 +5,7 @@
 import { postgresAccount } from '../../system/account.ts';
 import { findPort, isPortFree } from '../host/ports.ts';
 import { readKey } from '../../backup/pack/key.ts';
-import { findEngine } from '../../engine/find.ts';
+import { engineOfCluster } from '../../engine/builds/chosen.ts';
 import { postgresOsUser, requireUserName } from '../../system/os-user.ts';
 import { PgorbitError, toReport, type ErrorReport, hasCode } from '../../system/errors.ts';
 import type { HostCheck } from '../../model/api.ts';
@@ -35,6 +35,8 @@ export interface CheckInput {
   home: string;
   /** Null for a new cluster. */
   clusterId: string | null;
+  /** For a new cluster: the one whose data it gets, and whose build it takes if that is here. */
+  origin?: string | undefined;
   before: ClusterSpec | null;
   after: ClusterSpec;
   /** The hosts to check. */
@@ -75,7 +77,11 @@ export async function checkMachine(input: CheckInput): Promise<HostCheck> {
   // This check comes last, because it may copy the embedded PostgreSQL into PGORBIT_HOME.
   found.problems = await collect([
     async () => {
-      const engine = await findEngine(after.engine, home);
+      const engine = await engineOfCluster(after.engine, {
+        home,
+        cluster: input.origin ?? after.cluster,
+        host: hosts[0],
+      });
       found.major = engine.major;
       found.notes.unshift(`engine: PostgreSQL ${engine.version} in ${engine.bin}`);
       await refuseBadSettings(engine, after);

@@ -7,8 +7,9 @@ import { join } from 'node:path';
 import { clearScratch } from '../../backup/copy/scratch.ts';
 import { usedPorts } from '../../decide/cluster/ports.ts';
 import { drawPassword } from '../../engine/accounts.ts';
-import { findEngine, type Engine } from '../../engine/find.ts';
 import { engineOf } from '../../model/upgrade.ts';
+import { engineOfCluster } from '../../engine/builds/chosen.ts';
+import type { Engine } from '../../engine/find.ts';
 import { accountOn } from '../../members/branch/access.ts';
 import { Branch, readBranch, SUFFIX } from '../../members/branch/branch.ts';
 import type { BranchContext } from '../../members/branch/context.ts';
@@ -75,7 +76,10 @@ export class HostBranches {
       status: () => agent.lastStatus(),
       engine: async (group) =>
         agent.members.engineOf(group) ??
-        findEngine(engineOf(documents().document.spec, view.groups.get(group)?.record), options.home),
+        engineOfCluster(
+          engineOf(documents().document.spec, view.groups.get(group)?.record),
+          options,
+        ),
       openVolume: (name) => agent.volumes.open(name),
     };
     this.#log = log;

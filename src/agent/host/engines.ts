@@ -1,5 +1,6 @@
 /** The installations of PostgreSQL that this host's members use. During an upgrade there are two. */
-import { buildOf, findEngine, type Engine } from '../../engine/find.ts';
+import { engineOfCluster, recordEngine, type Chooser } from '../../engine/builds/chosen.ts';
+import { buildOf, type Engine } from '../../engine/find.ts';
 import type { EngineSpec } from '../../model/spec.ts';
 import { engineOf } from '../../model/upgrade.ts';
 import type { ClusterView } from '../documents.ts';
@@ -12,9 +13,11 @@ interface Known {
 
 export class HostEngines {
   readonly #home: string;
+  readonly #host: Chooser & { host: string };
   readonly #known = new Map<string, Known>();
 
-  constructor(home: string) {
+  constructor({ home, cluster, host }: Chooser & { host: string }) {
+    this.#host = { home, cluster, host };
     this.#home = home;
   }
 
@@ -26,7 +29,8 @@ export class HostEngines {
   async find(spec: EngineSpec): Promise<Engine> {
     const known = this.known(spec);
     if (known !== null) return known;
-    const found = await findEngine(spec, this.#home);
+    const found = await engineOfCluster(spec, this.#host);
+    await recordEngine(found, this.#host);
     this.#known.set(keyOf(spec), { spec, found, build: await buildOf(found, this.#home) });
     return found;
   }
@@ -44,7 +48,10 @@ export class HostEngines {
       }
       const build = await buildOf(known.found, this.#home);
       if (build === null || build === known.build) continue;
-      const found = await findEngine({ ...known.spec, version: known.found.major }, this.#home);
+      const found = await engineOfCluster(
+        { ...known.spec, version: known.found.major },
+        this.#host,
+      );
       this.#known.set(key, { ...known, found, build });
       changed.push({ from: known.found.version, to: found.version });
     }

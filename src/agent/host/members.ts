@@ -122,7 +122,7 @@ export class HostMembers {
 
   constructor(options: HostMembersOptions) {
     this.#options = options;
-    this.#engines = new HostEngines(options.home);
+    this.#engines = new HostEngines(options);
     this.lease = new Lease({ ...options, clock: MACHINE.clock });
   }
 

@@ -15,6 +15,7 @@ interface Options {
   from?: string;
   source?: string;
   rate?: number;
+  willReindex?: boolean;
 }
 
 export const define: Define = (command) => {
@@ -66,6 +67,8 @@ function kind(parent: Command, role: Exclude<Role, 'primary'>, summary: string):
       '--path <folder>',
       `its folder${role === 'replica' ? ', in a group with local storage' : ''} (default: in the home of its agent)`,
     );
+  if (role !== 'logger')
+    command.option('--will-reindex', 'accept a host whose PostgreSQL sorts text in another order');
   if (role === 'standby') {
     command
       .option('--from <group>', 'the group that it is a copy of (the same as --group)')
@@ -88,7 +91,7 @@ function kind(parent: Command, role: Exclude<Role, 'primary'>, summary: string):
       throw new PgorbitError('usage', `--from names group ${from}, and --group names ${group}`);
     const { name, host, port, volume, source, rate } = options;
     const member = { role, group, name, host, port, path, volume, source, rate };
-    const { added, changes, status } = await addMember(context, member);
+    const { added, changes, status } = await addMember(context, member, options.willReindex);
     context.out.text(`${added.join()} is part of the cluster.\n`);
     context.out.document({ added, changes, status });
   });

@@ -22,6 +22,7 @@ import { chooseCluster } from '../../control/cluster.ts';
 import { formatMs } from '../../control/units.ts';
 import { endpointUri, withoutPassword } from '../../control/observe/uri.ts';
 import { lacking, RELEASE } from '../../contract/release.ts';
+import { warnOfEmbedded } from '../../control/builds/exposed.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import type { Define } from '../command.ts';
 import { superuserOf } from '../connect.ts';
@@ -36,6 +37,7 @@ import { requireRights } from '../../control/machine/joined.ts';
 interface Options {
   dryRun?: boolean;
   restart?: boolean;
+  willReindex?: boolean;
 }
 
 const DEFAULT_FILE = 'pgorbit.yaml';
@@ -49,7 +51,8 @@ export const define: Define = (command) => {
       `the manifest (default: ./${DEFAULT_FILE}, else the cluster that is here already, else a demo)`,
     )
     .option('--dry-run', 'print what would change, and change nothing')
-    .option('--no-restart', 'do not restart members if a changed setting requires it');
+    .option('--no-restart', 'do not restart members if a changed setting requires it')
+    .option('--will-reindex', 'accept a build of PostgreSQL that sorts text in another order');
   command.example('pgorbit up\npgorbit up shop.yaml --dry-run');
   command.run<Options>(async (context, [operand], options) => {
     const started = performance.now();
@@ -76,6 +79,7 @@ export const define: Define = (command) => {
       command: 'up',
       dryRun,
       restart: options.restart !== false,
+      willReindex: options.willReindex,
       demo: demo ? await chooseDemoVolume(context.home) : null,
       awaitHosts: true,
     });
@@ -89,6 +93,7 @@ export const define: Define = (command) => {
       context.progress.warn(
         `${older.map(({ host }) => host).join(', ')} must still be upgraded: install pgorbit ${RELEASE} there, and run \`pgorbit up\``,
       );
+    await warnOfEmbedded(context, status);
     await warnOfLogout(context);
     const account = await superuserOf(context, cluster);
     const uris = clientGroups(status.groups).map((group) => {

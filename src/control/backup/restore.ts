@@ -8,7 +8,7 @@ import { checkRestorable, restoreData, type RestoreOptions } from '../../backup/
 import { settleCopy } from '../../backup/restore/settle.ts';
 import { type Target, backupAmong, describeTarget } from '../../backup/restore/target.ts';
 import { chainOf, type Verdict } from '../../backup/verify.ts';
-import { findEngine } from '../../engine/find.ts';
+import { engineOfCluster } from '../../engine/builds/chosen.ts';
 import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
 import { writeMarker } from '../../volume/marker.ts';
 import { openVolume } from '../../volume/volume.ts';
@@ -29,7 +29,11 @@ import {
 import { openSelected, type StoredBackup, type StoredOptions } from './stored.ts';
 import { awaitTransactions } from '../shards/restore.ts';
 import type { SystemFolder } from '../../backup/repository.ts';
-import { chooseInSuccession, refuseBeforeFirstBackup, refuseOtherSystem } from '../../backup/succession.ts';
+import {
+  chooseInSuccession,
+  refuseBeforeFirstBackup,
+  refuseOtherSystem,
+} from '../../backup/succession.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { findSharded } from '../shards/stored.ts';
 import type { Marker } from '../../contract/member-files.ts';
@@ -123,6 +127,7 @@ export async function restoreAs(control: Control, request: RestoreRequest): Prom
     const outcome = await applyManifest(control, manifest, {
       command: 'restore',
       seed: {
+        origin: info.cluster,
         secrets,
         begin: () => markRestoring(control.home, cluster, info.label),
         prepare: async (clusterId) => {
@@ -175,7 +180,7 @@ async function makeData(
   const group = spec.groups[info.group]!;
   const member = Object.values(group.members)[0]!;
   const place = placeIn(home, clusterId, spec, group, member);
-  const engine = await findEngine(spec.engine, home);
+  const engine = await engineOfCluster(spec.engine, { home, cluster: spec.cluster });
   const account = await postgresAccount();
   await mkdir(join(place.homeDir, 'log'), { recursive: true });
   await mkdir(dirname(place.dir), { recursive: true, mode: 0o755 });

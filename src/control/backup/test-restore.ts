@@ -13,7 +13,8 @@ import type { BackupInfo } from '../../contract/backups.ts';
 import { TEST_RESTORE, type TestRecord } from '../../contract/copies.ts';
 import { decodeIfSound } from '../../contract/format.ts';
 import type { Marker } from '../../contract/member-files.ts';
-import { findEngine, type Engine } from '../../engine/find.ts';
+import { engineOfCluster } from '../../engine/builds/chosen.ts';
+import type { Engine } from '../../engine/find.ts';
 import type { DrillCheck } from '../../model/report.ts';
 import type { EngineSpec } from '../../model/spec.ts';
 import { postgresAccount, type Account } from '../../system/account.ts';
@@ -214,7 +215,10 @@ async function engineFor(
   const known = given ?? (await readApplied(home, info.cluster).catch(() => null))?.spec?.engine;
   const bin = (known?.version ?? info.major) === info.major ? (known?.bin ?? null) : null;
   const citus = info.sharded?.engine === 'citus' && { needsCitus: true as const };
-  return findEngine({ kind: 'postgres', version: info.major, bin, ...citus }, home);
+  return engineOfCluster(
+    { kind: 'postgres', version: info.major, bin, ...citus },
+    { home, cluster: info.cluster },
+  );
 }
 
 async function awaitScratch(control: Control, account: Account): Promise<Scratch> {

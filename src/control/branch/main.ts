@@ -4,7 +4,7 @@
  */
 import { Copy } from '../../backup/copy/copy.ts';
 import { parseTarget } from '../../backup/restore/target.ts';
-import { findEngine } from '../../engine/find.ts';
+import { engineOfCluster } from '../../engine/builds/chosen.ts';
 import type { Restored, RestoreJob, RestoreNews } from '../../members/branch/from-backup.ts';
 import { postgresAccount } from '../../system/account.ts';
 import { inheritBook } from '../../system/addresses.ts';
@@ -54,7 +54,10 @@ async function restore(job: RestoreJob): Promise<Restored> {
   );
   const backup = parts[0]!;
   await requireRoomFor(backup, job.place.dir, 'free some space there, or name another --host');
-  const engine = await findEngine({ ...job.engine, version: backup.info.major }, job.home);
+  const engine = await engineOfCluster(
+    { ...job.engine, version: backup.info.major },
+    { home: job.home, cluster: backup.info.cluster },
+  );
   const copy = new Copy(job.place, await postgresAccount());
   const { lsn } = await restoreCopy(control, copy, { ...backup, target, engine });
   return { label: backup.info.label, lsn };

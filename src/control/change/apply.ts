@@ -27,6 +27,8 @@ export interface ChangeOptions {
   command: string;
   /** Whether to restart members, one at a time, if a changed setting requires it. Default: true. */
   restart?: boolean;
+  /** Accept a build of PostgreSQL that sorts text in another order. */
+  willReindex?: boolean | undefined;
   /** The time limit in milliseconds, used if `Control.timeoutMs` is not set. */
   timeoutMs?: number;
   /**

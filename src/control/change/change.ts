@@ -138,9 +138,10 @@ export async function planEdit(
   return { plan: await planHere(control, present, manifest, options), request, asked };
 }
 
-const requestOf = ({ command, restart = true }: ChangeOptions): ChangeRequest => ({
+const requestOf = ({ command, restart = true, willReindex }: ChangeOptions): ChangeRequest => ({
   command: `pgorbit ${command}`,
   restart,
+  ...(willReindex === true && { willReindex }),
 });
 
 async function planHere(

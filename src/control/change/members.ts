@@ -7,11 +7,16 @@ import type { Outcome } from './apply.ts';
 import { editManifest } from './change.ts';
 
 /** Adds a member, and returns when it is healthy. */
-export const addMember = (control: Control, member: NewMember): Promise<Outcome> =>
+export const addMember = (
+  control: Control,
+  member: NewMember,
+  willReindex?: boolean,
+): Promise<Outcome> =>
   editManifest(
     control,
     {
       command: `add ${member.role}`,
+      willReindex,
       ...(member.role === 'standby' && { timeoutMs: COPY_TIMEOUT_MS }),
     },
     { kind: 'add', ...member },

@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { checkMachine, refuseAll } from '../../agent/checks/machine.ts';
 import { volumesHere } from '../../agent/host/storage.ts';
 import { stopAgent } from '../../agent/process/launch.ts';
+import { engineOfCluster, recordEngine } from '../../engine/builds/chosen.ts';
 import { notesOn } from '../../manifest/notes.ts';
 import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -46,6 +47,8 @@ interface Seed {
    * data.
    */
   clusterId?: string;
+  /** The cluster from which the data come. */
+  origin?: string;
   /** Called before anything is created. */
   begin?: () => Promise<void>;
   /** Creates the data. Called before the agent of the first member starts. */
@@ -66,6 +69,7 @@ export async function checkHere(
   const { problems, notes, major } = await checkMachine({
     home: control.home,
     clusterId: present.file?.clusterId ?? seed?.clusterId ?? null,
+    origin: before === null ? (seed?.origin ?? spec.standbyOf) : undefined,
     before,
     after: spec,
     hosts,
@@ -108,6 +112,12 @@ export async function prepareHere(
   step('identity');
   let file = await settle(control, plan, options, plan.present.file);
   let changed = await certifyAgents(control, file, plan.before !== null);
+  if (plan.before === null && (seed !== undefined || spec.standbyOf !== undefined)) {
+    const cluster = seed?.origin ?? spec.standbyOf ?? spec.cluster;
+    const engine = await engineOfCluster(spec.engine, { home, cluster });
+    for (const { host } of file.agents)
+      await recordEngine(engine, { home, cluster: spec.cluster, host });
+  }
   step('volumes');
   await makeVolumes(control, spec.cluster, plan.before);
   await seed?.prepare?.(file.clusterId);

@@ -107,7 +107,7 @@ export async function detachMember(
     const outcome = await applyManifest(control, manifest, {
       command: `promote ${member.name}`,
       restart: false,
-      seed: { clusterId: owner.clusterId, secrets },
+      seed: { clusterId: owner.clusterId, secrets, origin: spec.cluster },
     });
     const forgotten = status !== null && (await forget(control, status, group.name, member.name));
     return { cluster: name, member: member.name, point, status: outcome.status, forgotten };

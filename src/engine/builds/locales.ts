@@ -20,7 +20,7 @@ const isCUtf8 = ({ provider, locale }: Locale): boolean =>
 
 /** @throws `engine-failed` */
 export async function askLocales(
-  engine: Engine,
+  engine: Pick<Engine, 'bin'>,
   locales: readonly Locale[],
 ): Promise<BuildLocale[]> {
   if (locales.length === 0) return [];

@@ -1,5 +1,6 @@
 /** What the preparation of kept data has to know and check if they are of another major version. */
-import { findEngine, type Engine } from '../../engine/find.ts';
+import { engineOfCluster, type Chooser } from '../../engine/builds/chosen.ts';
+import type { Engine } from '../../engine/find.ts';
 import { laterWritesTask, type LaterWrites } from '../../engine/later-writes.ts';
 import { refuseBadSettings } from '../../engine/refused-settings.ts';
 import type { RestoreSource } from '../../model/restore.ts';
@@ -15,8 +16,8 @@ const ACCEPT = '`pgorbit upgrade --rollback --accept-loss`';
 /** The effects of a rollback, as a part of machine.ts. */
 export const ROLLBACK = {
   /** @throws `engine-missing`, and `setting-refused` if it would not run this group */
-  async formerEngine(wanted: EngineSpec, home: string, group: GroupSpec): Promise<Engine> {
-    const engine = await findEngine(wanted, home);
+  async formerEngine(wanted: EngineSpec, host: Chooser, group: GroupSpec): Promise<Engine> {
+    const engine = await engineOfCluster(wanted, host);
     await refuseBadSettings(engine, { groups: { [group.name]: group } });
     return engine;
   },
@@ -36,6 +37,7 @@ export const ROLLBACK = {
 /** The engine and the system identifier of the data that a restore prepares. */
 export async function systemToPrepare({
   orders,
+  place,
   environment,
 }: Member): Promise<{ engine: Engine; systemIdentifier: string }> {
   const { wanted, home = '' } = orders.restore ?? {};
@@ -43,7 +45,11 @@ export async function systemToPrepare({
   return system === undefined
     ? { engine: orders.engine, systemIdentifier: orders.systemIdentifier ?? '' }
     : {
-        engine: await environment.machine.formerEngine(system.engine, home, orders.spec),
+        engine: await environment.machine.formerEngine(
+          system.engine,
+          { home, cluster: place.cluster, host: place.host },
+          orders.spec,
+        ),
         systemIdentifier: system.systemIdentifier,
       };
 }

@@ -2,8 +2,8 @@
 import * as z from 'zod';
 import { build, buildQuestion } from '../../../contract/build.ts';
 import { engine } from '../../../contract/spec.ts';
-import { describeBuild } from '../../../engine/builds/describe.ts';
-import { findEngine, listEngines } from '../../../engine/find.ts';
+import { listBuilds } from '../../../engine/builds/list.ts';
+import { ownBuild } from '../../checks/builds.ts';
 import { ADMINISTRATOR } from '../../rpc/rights.ts';
 import { call, nothing, stored } from '../define.ts';
 
@@ -18,10 +18,8 @@ export const buildFor = call({
     engine: stored({ version: 1, schema: engine }),
     question: stored({ version: 1, schema: buildQuestion }),
   }),
-  answer: z.object({ build: described }),
-}).handledBy(async (agent, request) => ({
-  build: await describeBuild(await findEngine(request.engine, agent.home), request.question),
-}));
+  answer: z.object({ build: described, identity: z.string() }),
+}).handledBy(ownBuild);
 
 export const builds = call({
   name: 'GET /v1/builds',
@@ -34,12 +32,9 @@ export const builds = call({
     used: z.array(z.string()).describe('the folders of those that the members use'),
   }),
 }).handledBy(async (agent) => {
-  const used = agent.members.engine === null ? [] : [agent.members.engine];
-  const others = (await listEngines(agent.home)).filter(
-    ({ bin }) => !used.some((one) => one.bin === bin),
-  );
+  const used = [...agent.view.groups.keys()].flatMap((one) => agent.members.engineOf(one) ?? []);
   return {
-    builds: await Promise.all([...used, ...others].map((one) => describeBuild(one))),
-    used: used.map(({ bin }) => bin),
+    builds: await listBuilds(agent.home, used),
+    used: [...new Set(used.map(({ bin }) => bin))],
   };
 });

@@ -108,6 +108,10 @@ const changeRequest: z.ZodType<ChangeRequest> = z.strictObject({
     .describe('refuse unless the manifest in force still has this revision'),
   dryRun: z.boolean().exactOptional().describe('plan and check, but change nothing'),
   restart: z.boolean().exactOptional().describe('restart the members that need it; default: true'),
+  willReindex: z
+    .boolean()
+    .exactOptional()
+    .describe('accept a build of PostgreSQL that sorts text in another order'),
   id: z
     .string()
     .regex(/^[\w-]{1,64}$/)

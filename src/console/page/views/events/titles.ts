@@ -51,6 +51,7 @@ export const CHINESE_TITLES: Readonly<Record<string, string>> = {
   'group-demoted': '停止写入，转为跟随另一站点',
   'host-joined': '主机已加入',
   'host-lost': '主机被宣告丢失',
+  'build-unfit': 'PostgreSQL 构建不适用',
   'host-retired': '主机已退出',
   'image-deleted': '磁盘镜像已被删除',
   'leader-lost': '接替跟随另一站点',

@@ -1,0 +1,265 @@
+/**
+ * Checks that a change puts no data on a build of PostgreSQL that lacks something for them, or that
+ * sorts them in another order.
+ */
+import { newMembers } from '../../decide/cluster/ports.ts';
+import {
+  joinVerdicts,
+  judgeBuild,
+  requireFit,
+  type JudgeOptions,
+} from '../../engine/builds/judge.ts';
+import { librariesIn, questionOf, readNeeds } from '../../engine/builds/needs.ts';
+import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import { SqlSession, superuserSettings } from '../../engine/sql.ts';
+import type { MemberStatus, StatusDocument } from '../../model/api.ts';
+import type { BuildFinding, BuildQuestion, BuildVerdict, Need, Needs } from '../../model/build.ts';
+import type { ClusterSpec, EngineSpec, GroupSpec } from '../../model/spec.ts';
+import { engineOf } from '../../model/upgrade.ts';
+import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import type { Agent } from '../agent.ts';
+import { ownBuild, type OwnBuild } from '../checks/builds.ts';
+import { ADMIN } from '../identity/ca.ts';
+import { isSilence } from '../site/peer-line.ts';
+import { currentStatus } from '../status/current-status.ts';
+
+const CALL = { onBehalfOf: ADMIN, connectMs: 3_000, timeoutMs: 60_000 };
+/** `up` may just have started the agents, so a change of build waits this long for a server. */
+const START_MS = 10_000;
+const POLL_MS = 200;
+const NOTHING: BuildQuestion = { locales: [], files: [] };
+
+/** Hosts that are to run the data of a group with a build that has not run them there. */
+export interface Move {
+  group: string;
+  purpose: 'replace' | 'join';
+  hosts: string[];
+}
+
+/** A new datanode gets the databases and extensions of its gtm. Pure. */
+export function movesOf(before: ClusterSpec, after: ClusterSpec): Move[] {
+  const added = newMembers(before, after);
+  const isNew = (group: GroupSpec, name: string): boolean =>
+    added.some((one) => one.group === group.name && one.member === name);
+  return Object.values(after.groups).flatMap((group): Move[] => {
+    const members = Object.values(group.members).filter(({ role }) => role !== 'logger');
+    const gtm = Object.values(after.groups).find((one) =>
+      one.sharding?.datanodes.includes(group.name),
+    );
+    const source = [group, gtm].find(
+      (one) => one !== undefined && Object.hasOwn(before.groups, one.name),
+    );
+    const replaces = before.engine.bin !== after.engine.bin;
+    const moved = members.filter(({ name }) => replaces || isNew(group, name));
+    if (source === undefined || moved.length === 0) return [];
+    const hosts = [...new Set(moved.map(({ host }) => host))];
+    return [{ group: source.name, purpose: replaces ? 'replace' : 'join', hosts }];
+  });
+}
+
+/** The needs once the settings and rules of `after` have replaced those of `before`. Pure. */
+export function needsAfter(needs: Needs, before: GroupSpec, after: GroupSpec): Needs {
+  const valueIn = ({ settings, hba }: GroupSpec, name: string): string | undefined =>
+    name === 'hba' ? hba?.join('\n') : settings[name];
+  const stays = ({ setting }: Need): boolean =>
+    setting === undefined || valueIn(before, setting) === valueIn(after, setting);
+  const setting = 'shared_preload_libraries';
+  const preloaded = librariesIn(after.settings[setting] ?? '');
+  const features = needs.features.filter(stays);
+  // The values that were compressed with lz4 stay as they are.
+  features.push(
+    ...needs.features.filter((one) => !stays(one) && one.setting === 'default_toast_compression'),
+  );
+  return {
+    ...needs,
+    libraries: [
+      ...needs.libraries.filter(stays),
+      ...preloaded.map((name) => ({ name, by: `the setting ${setting}`, setting })),
+    ],
+    features,
+  };
+}
+
+interface Check {
+  agent: Agent;
+  before: ClusterSpec;
+  after: ClusterSpec;
+  status: StatusDocument;
+  willReindex: boolean;
+}
+
+/**
+ * Returns the warnings, and throws `build-unfit`. Hosts that do not answer are left out, and a group
+ * without a running server gets only a warning, because the change may be its repair.
+ */
+export async function checkBuilds(check: Check): Promise<string[]> {
+  const verdicts = await Promise.all(
+    movesOf(check.before, check.after).map((move) => judgeMove(check, move)),
+  );
+  const all = (kind: keyof BuildVerdict): BuildFinding[] => [
+    ...new Map(verdicts.flatMap((one) => one[kind]).map((one) => [one.message, one])).values(),
+  ];
+  return requireFit({ obstacles: all('obstacles'), warnings: all('warnings') }).map(sentence);
+}
+
+/** The obstacles on hosts that could not be asked before they got their members. */
+export async function checkJoinedHosts(
+  agent: Agent,
+  hosts: readonly string[],
+  status: StatusDocument,
+): Promise<string[]> {
+  const { spec } = agent.view.cluster!.document;
+  const check = { agent, before: spec, after: spec, status, willReindex: false };
+  const found: string[] = [];
+  for (const { name, members } of Object.values(spec.groups)) {
+    const here = Object.values(members).filter(
+      ({ role, host }) => role !== 'logger' && hosts.includes(host),
+    );
+    const move: Move = {
+      group: name,
+      purpose: 'join',
+      hosts: [...new Set(here.map(({ host }) => host))],
+    };
+    try {
+      for (const { message } of (await judgeMove(check, move)).obstacles)
+        found.push(
+          `${message}. Do not read from the members of group ${name} there, and do not promote them: \`pgorbit stop\` them until the host has a build like the primary's`,
+        );
+    } catch (error) {
+      found.push(`the builds for group ${name} were not checked: ${toReport(error).message}`);
+    }
+  }
+  return found;
+}
+
+const sentence = ({ message, hint }: BuildFinding): string => `${message}; ${hint}`;
+
+async function judgeMove(check: Check, { group, purpose, hosts }: Move): Promise<BuildVerdict> {
+  const { agent, before, after, status, willReindex } = check;
+  const record = agent.view.groups.get(group)?.record;
+  const former = engineOf(before, record);
+  const wanted = purpose === 'join' ? former : after.engine;
+  const model = record?.members[record.primary ?? '']?.host;
+  // A new member is compared with the primary, and a changed build with the host's former one.
+  const pairs = await Promise.all(
+    hosts
+      .filter((host) => purpose === 'replace' || host !== model)
+      .map(async (host) => {
+        const [old, next] = await Promise.all([
+          ask(check, purpose === 'join' ? model : host, former).catch(() => null),
+          ask(check, host, wanted),
+        ]);
+        return next === null || next.identity === old?.identity ? [] : [{ host, old }];
+      }),
+  );
+  const others = pairs.flat();
+  if (others.length === 0) return { obstacles: [], warnings: [] };
+  const works = others.some(({ old }) => old !== null);
+  const stopped = agent.view.cluster?.document.stopped === true;
+  const waits = purpose === 'replace' && works && !stopped;
+  const server = await awaitServer(agent, status, group, waits ? START_MS : 0);
+  const read = server === null ? 'none of its servers runs' : await readFrom(check, group, server);
+  if (typeof read === 'string') {
+    const message = `the build of PostgreSQL on ${others.map(({ host }) => host).join(', ')} was not checked against the data of group ${group}: ${read}`;
+    if (!stopped || !works || willReindex)
+      return {
+        obstacles: [],
+        warnings: [
+          {
+            code: 'not-read',
+            message,
+            hint: 'if it sorts text in another order than the former one, run REINDEX DATABASE in each database',
+          },
+        ],
+      };
+    const hint =
+      'start the cluster with its former manifest, and repeat the change while it runs; --will-reindex skips this check';
+    return { obstacles: [{ code: 'not-read', message, hint }], warnings: [] };
+  }
+  const needs = needsAfter(read, before.groups[group]!, after.groups[group]!);
+  const question = questionOf(needs);
+  const options: JudgeOptions = { purpose, willReindex, reindexOption: '--will-reindex' };
+  const verdicts = await Promise.all(
+    others.map(async ({ host, old }): Promise<[string, BuildVerdict]> => {
+      const { build } = (await ask(check, host, wanted, question)) ?? lost(host);
+      const verdict = judgeBuild(needs, build, options);
+      const usesIcu = needs.collations.some(({ provider }) => provider === 'icu');
+      if (purpose === 'join' && !usesIcu && old !== null && old.build.icu !== build.icu)
+        verdict.warnings.push({
+          code: 'collation-version',
+          message: `PostgreSQL has ICU ${build.icu ?? 'disabled'}, but that of the primary has ${old.build.icu ?? 'none'}`,
+          hint: 'use no ICU collation until all hosts have the same build',
+        });
+      return [host, verdict];
+    }),
+  );
+  return joinVerdicts(new Map(verdicts));
+}
+
+function lost(host: string): never {
+  throw new PgorbitError(
+    'operation-failed',
+    `the agent of ${host} has stopped answering while its build was checked`,
+    {
+      hint: 'repeat the command',
+    },
+  );
+}
+
+/** Null if the host has not joined, or does not answer. */
+async function ask(
+  { agent, status }: Check,
+  host: string | undefined,
+  engine: EngineSpec,
+  question = NOTHING,
+): Promise<OwnBuild | null> {
+  if (host === agent.config.host) return ownBuild(agent, { engine, question });
+  if (!status.agents.some((one) => one.host === host && one.state !== 'unreachable')) return null;
+  try {
+    return await agent.clientOf(host!).call('POST /v1/build', { engine, question }, CALL);
+  } catch (error) {
+    if (isSilence(error) || hasCode(error, 'older-release')) return null;
+    const { code, message, hint } = toReport(error);
+    throw new PgorbitError(code, `on ${host}: ${message}`, { hint, cause: error });
+  }
+}
+
+/** The primary, or else any member that can be queried. */
+async function awaitServer(
+  agent: Agent,
+  first: StatusDocument,
+  name: string,
+  ms: number,
+): Promise<MemberStatus | null> {
+  const end = performance.now() + ms;
+  for (let status = first; ; status = await currentStatus(agent)) {
+    const { members = [], primary } = status.groups.find((one) => one.name === name) ?? {};
+    const running = members.filter(
+      ({ role, pid, lsn }) => role !== 'logger' && pid !== null && lsn !== null,
+    );
+    const server = running.find((one) => one.name === primary) ?? running[0];
+    if (server !== undefined || performance.now() >= end) return server ?? null;
+    await sleep(POLL_MS, AbortSignal.timeout(ms));
+  }
+}
+
+/** The needs, or why they could not be read. */
+function readFrom(
+  { agent, before }: Check,
+  group: string,
+  { name, address, port }: MemberStatus,
+): Promise<Needs | string> {
+  const tls = serverTls(before.groups[group]!.settings);
+  const target = {
+    ...agent.view.secrets!.agent,
+    host: address,
+    port,
+    connectTimeoutMs: 10_000,
+    remoteTls: remoteTlsOf(tls, agent.credentials.identity.ca),
+    settings: superuserSettings(before.engine.version ?? 0),
+  };
+  return readNeeds((database) => new SqlSession({ ...target, database })).catch(
+    (error: unknown) => `${name} does not answer (${toReport(error).message})`,
+  );
+}
