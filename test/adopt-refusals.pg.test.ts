@@ -76,9 +76,13 @@ describe.skipIf(skip)(`${name}`, () => {
     expect(await old.slots()).toEqual([]);
   });
 
-  test('commands that need a primary are refused', async () => {
+  test('a standby can be added', async () => {
     await cluster.must('adopt', old.uri, manifest);
     await cluster.must('add', 'standby', '--name', 's1');
+    expect((await cluster.member('s1')).state).toBe('streaming');
+  });
+
+  test('commands that need a primary are refused', async () => {
     for (const command of [
       'switchover',
       'promote n2 --force',

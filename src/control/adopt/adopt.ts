@@ -6,9 +6,10 @@ import type { SecretsDocument } from '../../model/spec.ts';
 import { same } from '../../system/same.ts';
 import { shellWord } from '../../system/shell-word.ts';
 import { applyManifest } from '../change/change.ts';
+import { type Manifest, parseManifest } from '../change/manifest.ts';
 import { withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
-import { listClusters, readCluster } from '../machine/admin.ts';
+import { listClusters, readApplied, readCluster, readManifest } from '../machine/admin.ts';
 import { drawSecrets } from '../machine/identity.ts';
 import { COPY_TIMEOUT_MS } from '../operate/operate.ts';
 import { readNote, writeNote } from './note.ts';
@@ -119,13 +120,30 @@ export async function adopt(
     timeoutMs: COPY_TIMEOUT_MS,
     seed: { secrets, ...(!isResumed && { begin: note }) },
   };
-  const kept = { ...generated, copy: true as const };
+  const manifest =
+    (isResumed && !isGiven && (await keptManifest(control.home, cluster))) || generated;
   if (isResumed) {
-    await applyManifest(control, kept, { ...options, waits: false });
+    await applyManifest(control, manifest, { ...options, waits: false });
     await redirect(control, cluster, { origin, server }, note);
   }
-  const manifest = isResumed && !isGiven ? kept : generated;
   return (await applyManifest(control, manifest, { ...options, awaitHosts: true })).status!;
+}
+
+/** This machine's copy of the manifest with which the adoption was begun. */
+async function keptManifest(home: string, cluster: string): Promise<Manifest | null> {
+  const [text, applied] = await Promise.all([
+    readManifest(home, cluster),
+    readApplied(home, cluster),
+  ]);
+  if (text === null || applied === null) return null;
+  const { source, baseDir } = applied;
+  return parseManifest({
+    text,
+    shown: `the manifest of cluster ${cluster}`,
+    copy: true,
+    source,
+    baseDir,
+  });
 }
 
 /** Gives the agents the source's present address and account, as after a switchover there. */
