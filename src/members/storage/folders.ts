@@ -136,12 +136,35 @@ export abstract class Folders {
     options: CloneOptions & { marker: Marker },
   ): Promise<void> {
     const { volume } = this.environment;
-    const [kept, dir] = [this.pathOf(`${REPLACED}${number}`), this.pathOf(suffix)];
+    const [kept, dir] = [await this.#dataBefore(number), this.pathOf(suffix)];
     if (volume.driver === 'copy') {
       const { logical, free } = await volume.usage([{ name: this.place.member, dir: kept }]);
       requireFree(dir, logical, free);
     }
     await volume.cloneMember(kept, dir, options);
+  }
+
+  /**
+   * A member that has not followed a major upgrade still has the old data in its own folder, or has
+   * just set them aside. They serve if the primary's are lost.
+   */
+  async #dataBefore(restore: number): Promise<string> {
+    const { record, restore: { wanted } = {} } = this.orders();
+    const system = wanted?.source.kind === 'kept' ? wanted.source.system : undefined;
+    const kept = `${REPLACED}${restore}`;
+    if (system === undefined) return this.pathOf(kept);
+    for (const dir of [kept, '', `${ASIDE}${record.incarnation - 1}`].map((one) =>
+      this.pathOf(one),
+    )) {
+      const marker = await this.environment.machine.readMarker(dir);
+      if (marker?.systemIdentifier === system.systemIdentifier && marker.incarnation > 0)
+        return dir;
+    }
+    throw new PgorbitError(
+      'operation-failed',
+      `${this.place.member} has no data of PostgreSQL ${system.engine.version} any more`,
+      { hint: '`pgorbit restore --as NAME` restores a backup of that version as a new cluster' },
+    );
   }
 
   async preparedRoom(_suffix: string): Promise<Room | undefined> {
