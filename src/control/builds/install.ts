@@ -5,7 +5,7 @@
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdir, realpath, rm, stat } from 'node:fs/promises';
+import { mkdir, readdir, realpath, rm, stat } from 'node:fs/promises';
 import { machine } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -203,7 +203,12 @@ async function create(
   progress.step(
     `install PostgreSQL ${[wish.version, ...wish.packages].join(', ')} from conda-forge`,
   );
-  await clear(prefix, downloads);
+  const unfinished = (await readdir(folder))
+    .map((name) => join(folder, name))
+    .filter((path) => /^postgresql-.*\.partial$/.test(basename(path)));
+  await clear(downloads, ...unfinished.map((path) => path.replace(/\.partial$/, '')));
+  await syncFolder(folder);
+  for (const path of unfinished) if (path !== mark) await rm(path);
   try {
     const options = [
       '--yes',

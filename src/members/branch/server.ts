@@ -3,7 +3,8 @@ import { join } from 'node:path';
 import type { Copy, CopyStart } from '../../backup/copy/copy.ts';
 import { mayHaveWorkers } from '../../engine/isolation.ts';
 import type { BranchFile } from '../../contract/copies.ts';
-import { findEngine, type Engine } from '../../engine/find.ts';
+import { engineOfCluster } from '../../engine/builds/chosen.ts';
+import type { Engine } from '../../engine/find.ts';
 import { serverTls, type ServerTls } from '../../engine/server-tls.ts';
 import { SqlSession, superuserSettings } from '../../engine/sql.ts';
 import { listenAddresses } from '../../system/addresses.ts';
@@ -38,7 +39,7 @@ async function engineFor(context: BranchContext, { group, engine }: BranchFile):
   const present = await context.engine(group);
   return engine === undefined || engine.version === present.major
     ? present
-    : findEngine(engine, context.home);
+    : engineOfCluster(engine, context);
 }
 
 /** Prepares the files that the server reads at its start. */
