@@ -88,7 +88,7 @@ const from17 = needingBuilds('upgrades from 17', 17, 18);
 describe.skipIf(from17.skip)(`${from17.name}`, () => {
   it.each([true, false])('keeps a consumed logical slot (clone: %s)', async (clones) => {
     const settings = { wal_level: 'logical' };
-    const primary = await open(17, { ...settings, autovacuum: 'off' });
+    const primary = await open(17, { ...settings, autovacuum: 'off', allow_alter_system: 'on' });
     const job = { clones, settings };
     // pg_upgrade's servers do not have the options of the primary's command line.
     await primary.sql("alter system set wal_level = 'logical'");
