@@ -110,14 +110,6 @@ async function move(create: (typeof SOURCES)[string], scale: number): Promise<Ro
     };
   } finally {
     await Promise.all(writers.map((writer) => writer.stop()));
-    if (process.env['STORY'])
-      console.error(
-        (await cluster.events()).map((e) => `${e.time} ${e.message}`).join('\n'),
-        await cluster.logs(40),
-        (await import('node:child_process'))
-          .execSync(`tail -n 12 ${cluster.folder}/old/log || true`)
-          .toString(),
-      ); // DEBUG
     await source?.end?.();
     await cluster.destroy();
   }

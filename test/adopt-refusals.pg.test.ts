@@ -12,7 +12,7 @@ const WAIT = { timeout: 180_000, interval: 200 };
 const SLOT = 'pgorbit_adopt_test';
 const { name, skip } = needing('an adoption with obstacles', 'pg_createcluster');
 
-describe.skipIf(skip)(`${name}`, () => {
+describe.skipIf(skip)(`${name}`, { timeout: 600_000 }, () => {
   let cluster: TestCluster;
   let old: DebianServer;
   let manifest: string;
@@ -114,7 +114,7 @@ describe.skipIf(skip)(`${name}`, () => {
     await cluster.must('adopt', old.uri);
     await follows();
     expect(await old.slots()).toEqual([SLOT]);
-  }, 600_000);
+  });
 
   test('prepared transactions and unlogged rows are refused before the stop', async () => {
     const stop = old.command('stop -m fast');

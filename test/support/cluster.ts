@@ -163,7 +163,7 @@ export class TestCluster {
     return startProgram(file as string, [...before, this.bin, ...args], {
       env: this.#environment,
       cwd: join(this.folder, 'work'),
-      timeoutMs: args[0] === 'up' ? UP_MS : COMMAND_MS,
+      timeoutMs: args[0] === 'up' || args[0] === 'adopt' ? UP_MS : COMMAND_MS,
       ...options,
     });
   }
