@@ -38,7 +38,9 @@ async function psql(sql: string, ...args: string[]): Promise<string> {
 }
 
 const images = (pattern: RegExp): string[] =>
-  readdirSync(lab.machine('storage').path(`${VOLUME}/shop/main`)).filter((one) => pattern.test(one));
+  readdirSync(lab.machine('storage').path(`${VOLUME}/shop/main`)).filter((one) =>
+    pattern.test(one),
+  );
 
 function runs({ host, name }: MemberStatus): boolean {
   const top = lab.machine(host).path('/run/pgorbit/images');
@@ -48,7 +50,8 @@ function runs({ host, name }: MemberStatus): boolean {
 const MOMENTS = {
   'the stop': (primary: MemberStatus) => !runs(primary),
   'the first rename': () => images(/before-restore/).length > 0,
-  'the second rename': () => images(/before-restore/).length > 0 && images(/restoring-\w+$/).length === 0,
+  'the second rename': () =>
+    images(/before-restore/).length > 0 && images(/restoring-\w+$/).length === 0,
 };
 
 /** Cuts the power at that moment of the command, and waits until the group is healthy again. */
@@ -112,7 +115,7 @@ groups:
 `,
       );
       await upAndJoin(Object.fromEntries(HOSTS.map((name) => [name, lab.machine(name)])), manifest);
-      await psql('create table ledger (id serial primary key)');
+      await psql('create extension amcheck; create table ledger (id serial primary key)');
       await must('backup');
       await psql("select pg_create_restore_point('empty'); select pg_switch_wal()");
     }, 600_000);

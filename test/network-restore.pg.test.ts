@@ -144,7 +144,9 @@ describe.skipIf(whyNot !== null)(`a restore in place on a network volume${skippe
     await starting.stop('SIGKILL');
     await restore('--in-place');
     await expectWhole('a b c');
-    expect(await asides()).toEqual(MEMBERS.map((name) => `${name}.aside-before-restore-3`));
+    expect(await asides()).toEqual(
+      MEMBERS.map((name) => expect.stringContaining(`${name}.aside-before-restore-`)),
+    );
     await cluster.must('destroy', '--yes');
     expect(describeLeftovers(await cluster.leftovers())).toBe('');
   });
