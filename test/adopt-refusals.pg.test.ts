@@ -30,8 +30,9 @@ describe.skipIf(skip)(`${name}`, { timeout: 600_000 }, () => {
 
   const write = async (): Promise<unknown> => old.query(`insert into t values (${(rows += 1)})`);
   const status = () => cluster.call('GET /v1/status', {});
-  const sourceIs = (state: string): Promise<void> =>
-    expect.poll(async () => (await status()).adoption?.state, WAIT).toBe(state);
+  async function sourceIs(state: string): Promise<void> {
+    await expect.poll(async () => (await status()).adoption?.state, WAIT).toBe(state);
+  }
   /** Waits until all members have the newest row. */
   async function follows(): Promise<void> {
     await write();

@@ -26,7 +26,7 @@ const unsafe = (message: string, hint = START_AGAIN): ErrorReport => ({
   hint,
 });
 
-export const followNewPrimary = (what: string): ErrorReport =>
+const followNewPrimary = (what: string): ErrorReport =>
   unsafe(what, 'run `pgorbit adopt URI` with the address of the present primary');
 
 /**
