@@ -191,8 +191,8 @@ export class ArchiveEvents {
     ];
   }
 
-  #streams({ state, source, timeline }: ArchiveReport, to: string): EventDraft[] {
-    const stream = `${source} ${timeline}`;
+  #streams({ state, source, timeline, epoch }: ArchiveReport, to: string): EventDraft[] {
+    const stream = `${epoch} ${source} ${timeline}`;
     if (state !== 'streaming' || (stream === this.#stream && this.#error === null)) return [];
     this.#stream = stream;
     this.#error = null;
