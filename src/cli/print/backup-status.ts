@@ -30,7 +30,18 @@ const formatAge = (ms: number): string =>
 
 export function renderSchedule(
   { sharding }: Pick<GroupStatus, 'sharding'>,
-  { last, ageMs, restorableFrom, next, overdue, running, test, nextTest, errors, ofOtherVersions }: BackupStatus,
+  {
+    last,
+    ageMs,
+    restorableFrom,
+    next,
+    overdue,
+    running,
+    test,
+    nextTest,
+    errors,
+    ofOtherVersions,
+  }: BackupStatus,
   style: Style,
 ): string {
   const backups = [

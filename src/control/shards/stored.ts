@@ -86,7 +86,11 @@ export async function findBackup(
 }
 
 /** The database system whose backups are meant; for a sharded cluster, that of the gtm. */
-export async function findSystem(control: Control, options: StoredOptions, label?: string): Promise<SystemFolder> {
+export async function findSystem(
+  control: Control,
+  options: StoredOptions,
+  label?: string,
+): Promise<SystemFolder> {
   const { store, whose } = await openSelected(control, options);
   const [first] = await listSharded(control, store, whose);
   return first?.[0].system ?? chooseInSuccession(store, whose, label);

@@ -90,7 +90,12 @@ export function changeSystem(
     const { upgraded: _, ...record } = context.record;
     const { systemIdentifier, engine } = source.system;
     context.record = { ...record, systemIdentifier, engine, timelines: [] };
-    archiveSuccessor(context, { from: former.systemIdentifier, to: systemIdentifier, end, start: null });
+    archiveSuccessor(context, {
+      from: former.systemIdentifier,
+      to: systemIdentifier,
+      end,
+      start: null,
+    });
     return former;
   }
   const { systemIdentifier, newEnd } = prepared?.upgrade ?? {};
@@ -108,7 +113,12 @@ export function changeSystem(
     ...followersAtSwitch(context, restore.member),
   };
   context.change({ systemIdentifier, engine: source.engine, timelines: [], upgraded });
-  archiveSuccessor(context, { from: former.systemIdentifier, to: systemIdentifier, end, start: newEnd });
+  archiveSuccessor(context, {
+    from: former.systemIdentifier,
+    to: systemIdentifier,
+    end,
+    start: newEnd,
+  });
   return former;
 }
 
