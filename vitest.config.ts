@@ -49,6 +49,7 @@ const LONG = [
   'src/engine/upgrade/cases',
   'src/members/postgres/views/install',
   'src/wal/scan',
+  'test/adopt-foreign',
   'test/adopt-hosts',
   'test/adopt-killed',
   'test/adopt-patroni',

@@ -38,7 +38,7 @@ import { SiteGate } from './site/gate.ts';
 import { SiteKeeper } from './site/keeper.ts';
 import { reportsOf, servicesOf, type Services } from './host/services.ts';
 import { oldestMajor } from './host/engines.ts';
-import { ServerCertificate } from './host/server-certificate.ts';
+import { ServerCertificate, wantsCertificate } from './host/server-certificate.ts';
 import { Standing } from './membership/standing.ts';
 import { HostVolumes } from './host/volumes.ts';
 import { decideGroup } from '../decide/group/decide.ts';
@@ -273,8 +273,8 @@ export class Agent {
       log,
       dir: join(agentDir(home, config.cluster, config.host), 'servers'),
       address: () => this.view.cluster?.document.spec.hosts[config.host]?.address ?? null,
-      hasRouters: () =>
-        Object.values(this.view.cluster?.document.spec.groups ?? {}).some(({ router }) => router),
+      isWanted: () =>
+        Object.values(this.view.cluster?.document.spec.groups ?? {}).some(wantsCertificate),
       major: () => oldestMajor(this.view),
       certify: (request) => this.#standing.certify(request),
       onChange: () => this.#life.run('using the certificate', () => this.#useCertificate()),

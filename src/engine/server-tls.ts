@@ -34,6 +34,10 @@ export const trustsRouters = ({
   serverTls(settings) !== 'off' &&
   settings['ssl_ca_file'] === undefined;
 
+/** Whether a rule is for TLS, which then has to work on loopback addresses, too. */
+export const hasTlsRule = ({ hba = [] }: Pick<GroupSpec, 'hba'>): boolean =>
+  hba.some((rule) => /^\s*"?hostssl\b/.test(rule));
+
 /** Whether the libpq of this major version has the parameter `require_auth`. */
 export const hasRequireAuth = (major: number): boolean => major >= 16;
 

@@ -61,6 +61,17 @@ export const OWN_SETTINGS = [
   'search_path=pg_catalog,pg_temp',
 ];
 
+/**
+ * What applications may have set otherwise: node-postgres reads only these forms of dates and
+ * bytes, and a standby refuses serializable transactions.
+ */
+const AS_EXPECTED = [
+  'datestyle=ISO',
+  'bytea_output=hex',
+  'standard_conforming_strings=on',
+  String.raw`default_transaction_isolation=read\ committed`,
+];
+
 /** Each agent manages its own server, so Citus must not propagate an agent's commands. */
 const ONLY_THIS_NODE = 'citus.enable_ddl_propagation=off';
 
@@ -243,7 +254,7 @@ export class SqlSession {
       ...(target.plain === true
         ? {}
         : {
-            options: [...OWN_SETTINGS, ONLY_THIS_NODE, ...(target.settings ?? [])]
+            options: [...OWN_SETTINGS, ...AS_EXPECTED, ONLY_THIS_NODE, ...(target.settings ?? [])]
               .map((setting) => `-c ${setting}`)
               .join(' '),
           }),

@@ -14,6 +14,7 @@ import { engineOf, purposeOf } from '../../model/upgrade.ts';
 import { upgradeToFollow } from '../../decide/group/upgrade-followers.ts';
 import { HostEngines } from './engines.ts';
 import {
+  hasTlsRule,
   needsCertificate,
   remoteTlsOf,
   serverTls,
@@ -416,7 +417,7 @@ export class HostMembers {
       ca: trusted,
       remote: remoteTlsOf(kind, trusted),
       server:
-        group.usesCitus || trustsRouters(group) || needsCertificate(address, major)
+        group.usesCitus || trustsRouters(group) || hasTlsRule(group) || needsCertificate(address, major)
           ? serverCertificate()
           : null,
       required: group.requireTls && kind !== 'off' && !isLocal(address),

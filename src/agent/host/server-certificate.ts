@@ -7,8 +7,9 @@
 import { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import type { Log } from '../../system/log.ts';
-import { needsCertificate } from '../../engine/server-tls.ts';
+import { hasTlsRule, needsCertificate } from '../../engine/server-tls.ts';
 import type { CertificateRequest } from '../../model/agents.ts';
+import type { GroupSpec } from '../../model/spec.ts';
 import { leftMs, RENEW_MS } from '../membership/credentials.ts';
 import { certificatesIn, serverNameOf, type Identity } from '../identity/ca.ts';
 import { readIdentity, writeIdentity, nullIfAbsent } from '../identity/files.ts';
@@ -21,8 +22,8 @@ export interface ServerCertificateOptions {
   address: () => string | null;
   /** The major version of the cluster's PostgreSQL; null while it is unknown. */
   major: () => number | null;
-  /** Whether the cluster has routers or coordinators, which offer TLS on loopback addresses, too. */
-  hasRouters?: () => boolean;
+  /** Whether wantsCertificate() is true for a group of the cluster. */
+  isWanted?: () => boolean;
   /**
    * The certificate authorities that the cluster trusts, as PEM. The first one signs new
    * certificates.
@@ -72,7 +73,7 @@ export class ServerCertificate {
     const { dir, host, certify, onChange, log, now = Date.now } = this.#options;
     const address = this.#options.address();
     if (address === null) return;
-    if (!needsCertificate(address, this.#options.major()) && !this.#options.hasRouters?.()) return;
+    if (!needsCertificate(address, this.#options.major()) && !this.#options.isWanted?.()) return;
     const signer = certificatesIn(this.#options.ca())[0] ?? '';
     if (!force && this.#identity !== null && isGood(this.#identity.cert, address, signer, now()))
       return;
@@ -94,3 +95,6 @@ function isGood(cert: string, address: string, signer: string, now: number): boo
     certificate.verify(new X509Certificate(signer).publicKey)
   );
 }
+
+/** Whether the group has a use for a certificate on loopback addresses, too. */
+export const wantsCertificate = (group: GroupSpec): boolean => group.router != null || hasTlsRule(group);

@@ -16,6 +16,7 @@ import { readNote, writeNote } from './note.ts';
 import { dropStatement, removeSlot } from './slot.ts';
 import { sessionOn } from './survey/connect.ts';
 import type { Obstacle, SourceFacts } from './survey/facts.ts';
+import { requireFitBuilds } from './survey/hosts.ts';
 import { requireReady, type Survey, type SurveyRequest, surveySource } from './survey/survey.ts';
 
 const originOf = (facts: SourceFacts, slot: string): Origin => {
@@ -126,7 +127,10 @@ export async function adopt(
     await applyManifest(control, manifest, { ...options, waits: false });
     await redirect(control, cluster, { origin, server }, note);
   }
-  return (await applyManifest(control, manifest, { ...options, awaitHosts: true })).status!;
+  const { status } = await applyManifest(control, manifest, { ...options, awaitHosts: true });
+  if (survey.report.warnings.some(({ kind }) => kind === 'other-hosts'))
+    await withNamedCluster(control, cluster, (joined) => requireFitBuilds(joined, server));
+  return status!;
 }
 
 /** This machine's copy of the manifest with which the adoption was begun. */

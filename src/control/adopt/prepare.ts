@@ -12,6 +12,7 @@ import type { Cluster } from '../cluster.ts';
 import { type Control, Deadline } from '../control.ts';
 import { fetchLogins } from '../observe/access.ts';
 import { waitFor } from '../observe/wait.ts';
+import { requireFitBuilds } from './survey/hosts.ts';
 
 export interface Allowances {
   acceptStandbys: boolean;
@@ -81,6 +82,7 @@ export async function prepareSource(
     );
   progress.step(`check ${origin.where}`);
   const first = await check();
+  await requireFitBuilds(cluster, server);
   if (!allowed.discardUnlogged) refuseUnlogged(await unloggedOn(target, true), 'have contents');
   if (first.patroni === 'active')
     progress.warn('Patroni is not paused, and restarts a stopped server: stop Patroni itself');
@@ -124,7 +126,11 @@ export async function checkCopy(
   )!;
   if (allowed.discardUnlogged) return;
   const { agent } = await fetchLogins(control, cluster);
-  const found = await unloggedOn({ host: copy.address, port: copy.port, ...agent }, false);
+  const { database = 'postgres' } = (await cluster.secrets()).adoption?.server ?? {};
+  const found = await unloggedOn(
+    { host: copy.address, port: copy.port, ...agent, database },
+    false,
+  );
   refuseUnlogged(found, 'may have had contents, which a stopped server does not tell');
 }
 

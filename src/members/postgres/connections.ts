@@ -36,7 +36,8 @@ export class Connections {
    * agent's login. Connecting by Unix socket also takes half as long.
    */
   own(): PostgresClient {
-    const target = `${this.#port} ${this.#passwordsBack} ${this.#byAddress} ${superuserSettings(this.#ownMajor).length}`;
+    const { user } = this.#member.environment.secrets.agent;
+    const target = `${this.#port} ${this.#passwordsBack} ${this.#byAddress} ${user} ${superuserSettings(this.#ownMajor).length}`;
     if (this.#own?.target !== target) {
       void this.#own?.client.close();
       this.#own = { client: this.toSelf(), target };
@@ -130,7 +131,9 @@ export class Connections {
       port: endpoint.port,
       ...account,
       ...(source && foreignTarget(source)),
-      database,
+      // A source may lack this database. The first primary creates it.
+      database:
+        (database === 'postgres' && environment.secrets.adoption?.server.database) || database,
       settings: superuserSettings(isOwn ? this.#ownMajor : orders.engine.major),
       remoteTls: source ? undefined : orders.tls?.remote,
       plain,

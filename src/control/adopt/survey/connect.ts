@@ -1,6 +1,7 @@
 /** Finds the server that a connection string means, and explains why it refuses pgorbit. */
 import { foreignTarget, type ForeignServer, shownServer } from '../../../engine/foreign/server.ts';
 import { hbaAddress } from '../../../engine/hba.ts';
+import { quoteIdent } from '../../../engine/quote.ts';
 import { SqlSession } from '../../../engine/sql.ts';
 import { OLDEST } from '../../../model/versions.ts';
 import { errnoOf } from '../../../system/errors.ts';
@@ -56,6 +57,12 @@ async function greet(server: ForeignServer): Promise<Reached> {
   }
 }
 
+/** The agents keep a session in this database, so it should not be one that is copied or dropped. */
+async function inPostgres(reached: Reached): Promise<Reached> {
+  if (reached.server.database === 'postgres') return reached;
+  return greet({ ...reached.server, database: 'postgres' }).catch(() => reached);
+}
+
 /** Explains a failed login. Pure. */
 export function loginObstacle(server: ForeignServer, error: unknown): Obstacle {
   const said = error instanceof Error ? error.message || (errnoOf(error) ?? '') : String(error);
@@ -107,7 +114,7 @@ export async function reach(hosts: readonly ForeignServer[][]): Promise<Reached 
       const last = failures.at(-1);
       if (reached !== null || last?.kind === 'password' || /timeout/.test(last!.message)) break;
     }
-    if (reached?.isStandby === false) return reached;
+    if (reached?.isStandby === false) return inPostgres(reached);
     standby ??= reached;
     const telling = ['password', 'login'].map((kind) => failures.find((one) => one.kind === kind));
     if (reached === null) obstacles.push(telling[0] ?? telling[1] ?? failures.at(-1)!);
@@ -136,9 +143,10 @@ export async function replicationObstacle({ server, major }: Reached): Promise<O
         hint: 'increase max_wal_senders on the source and restart it, or stop one of its standbys',
       };
     const client = /"([\da-f.:]+)"/.exec(said)?.[1];
+    const user = /^[a-z_]\w*$/.test(server.user) ? server.user : quoteIdent(server.user);
     const rule = server.host.startsWith('/')
-      ? `local replication ${server.user}`
-      : `host replication ${server.user} ${client === undefined ? 'ADDRESS' : hbaAddress(client)}`;
+      ? `local replication ${user}`
+      : `host replication ${user} ${client === undefined ? 'ADDRESS' : hbaAddress(client)}`;
     return {
       kind: 'replication',
       code: 'permission',

@@ -6,6 +6,8 @@ export interface SourceFacts {
   where: string;
   /** The account of the URI. */
   user: string;
+  /** The database in which the agents keep their sessions until the finish. */
+  database: string;
   major: number;
   /** Such as `15.8`. */
   version: string;
@@ -37,6 +39,8 @@ export interface SourceFacts {
   prepared: string[];
   /** As `DATABASE.NAME`; only those that are enabled. */
   subscriptions: string[];
+  /** Whether ALTER ROLE or ALTER DATABASE makes the account's sessions in `database` serializable. */
+  isSerializable: boolean;
   /** The settings whose new values in the files wait for a restart. */
   pendingRestart: string[];
   /** As `DATABASE.SCHEMA.TABLE`. */

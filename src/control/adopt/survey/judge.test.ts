@@ -1,12 +1,13 @@
 import { expect, test } from 'vitest';
 import type { SourceFacts } from './facts.ts';
-import { judgeRoom } from './here.ts';
+import { judgeRoom } from './hosts.ts';
 import { type Case, firstObstacles, judgeSource } from './judge.ts';
 import { platformOf } from './read.ts';
 
 const FACTS: SourceFacts = {
   where: 'db:5432',
   user: 'admin',
+  database: 'postgres',
   major: 17,
   version: '17.2',
   platform: 'linux x64',
@@ -29,6 +30,7 @@ const FACTS: SourceFacts = {
   senders: [],
   prepared: [],
   subscriptions: [],
+  isSerializable: false,
   pendingRestart: [],
   unlogged: [],
   patroni: null,
@@ -73,6 +75,7 @@ test.each<[string[], string[], ...Parameters<typeof judge>]>([
   [['no-slot'], ['logical-slots', 'physical-slots'], { slots: [slot('a'), slot('b', 'logical')] }],
   [[], [], { slots: [slot('ours')], senders: ['pgorbit'] }, { max_replication_slots: '1' }],
   [['prepared', 'platform'], [], { prepared: ['x'], platform: 'linux arm64' }],
+  [['serializable'], [], { isSerializable: true }],
   [['block-size'], [], { blockBytes: 32_768 }],
   [['roles'], [], { ownRoles: ['pgorbit_agent'] }],
   [[], [], { ownRoles: ['pgorbit_fan'], platform: null }],

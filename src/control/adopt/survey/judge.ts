@@ -109,6 +109,15 @@ const OBSTACLES: readonly [...Row, ErrorCode][] = [
     'unsafe',
   ],
   [
+    'serializable',
+    ({ facts: { isSerializable, user, database } }) =>
+      isSerializable && [
+        `the transactions of ${user} in the database ${database} are serializable by default, which standbys refuse`,
+        'set default_transaction_isolation only for the roles or databases of the applications',
+      ],
+    'setting-refused',
+  ],
+  [
     'platform',
     ({ facts, platform }) =>
       facts.platform !== null &&
@@ -275,6 +284,14 @@ const WARNINGS: readonly Row[] = [
       tablespaces.length > 0 && [
         `each member keeps the files of tablespaces in its data directory, not at their present locations: ${list(tablespaces.map(({ name, location }) => `${name} (${location})`))}`,
         'give the members a disk that has room for all of them',
+      ],
+  ],
+  [
+    'database',
+    ({ facts: { database } }) =>
+      database !== 'postgres' && [
+        `the database postgres is not available, so the agents keep a session in ${database}, which cannot be copied, renamed or dropped until the finish`,
+        'create the database postgres on the source, or name another database in the URI',
       ],
   ],
   [

@@ -86,6 +86,7 @@ test.each([
   ['password_encryption', 'md5', 'scram-sha-256'],
   ['max_wal_senders', '5', '16'],
   ['wal_sender_timeout', '1min', '5s'],
+  ['default_transaction_read_only', 'on', 'off'],
   ['port', '5432', '(left to pgorbit)'],
   ['ssl_cert_file', '/etc/a.pem', '(left to pgorbit)'],
   ['ssl_ca_file', '/etc/a.pem', '(left to pgorbit)'],
@@ -105,6 +106,11 @@ test.each([
   const planned = plan({ [name]: value });
   expect(planned.obstacles.map(({ kind }) => kind)).toEqual(['secret-setting']);
   expect(JSON.stringify(planned)).not.toContain('hunter2');
+});
+
+test('neither weakens the isolation level, nor gives replicas one that they refuse', () => {
+  const { obstacles } = plan({ default_transaction_isolation: 'serializable' });
+  expect(obstacles.map(({ kind }) => kind)).toEqual(['serializable']);
 });
 
 test('adds what data without checksums and with large segments need', () => {

@@ -70,6 +70,13 @@ export function planManifest({ base, cluster, facts, settings, access }: PlanInp
   // The user's file lacks what was added, so pgorbit must not take it for the applied manifest.
   const input = { text, baseDir: base.baseDir, source: null, edited: true } as const;
   const manifest = parseManifest({ ...input, shown: 'the manifest of the adopted cluster' });
+  if (/^serializable$/i.test(onlyGroup(manifest).settings['default_transaction_isolation'] ?? ''))
+    obstacles.push({
+      kind: 'serializable',
+      code: 'setting-refused',
+      message: 'default_transaction_isolation is serializable for the whole server, which standbys refuse',
+      hint: "set it for the applications' databases with ALTER DATABASE … SET, and to `read committed` in your manifest",
+    });
   return { manifest, differences: planned.differences, obstacles };
 }
 

@@ -64,6 +64,10 @@ select version() as build, s.system_identifier::text as "systemIdentifier",
   array(select datname || '.' || subname from pg_subscription join pg_database d on d.oid = subdbid
     where subenabled order by 1) as subscriptions,
   array(select name from pg_settings where pending_restart order by 1) as "pendingRestart",
+  exists(select from pg_db_role_setting left join pg_database d on d.oid = setdatabase
+    left join pg_roles r on r.oid = setrole, unnest(setconfig) one
+    where coalesce(datname = current_database(), true) and coalesce(rolname = session_user, true)
+      and lower(one) = 'default_transaction_isolation=serializable') as "isSerializable",
   exists(select from pg_stat_activity where application_name like 'Patroni%') as "hasPatroni"
 from pg_control_system() s, pg_control_checkpoint() c, pg_control_init() i`;
 
@@ -114,6 +118,7 @@ export async function readFacts(
     ...row,
     where: shownServer(server),
     user: server.user,
+    database: server.database,
     major,
     version,
     platform: platformOf(build),

@@ -76,6 +76,7 @@ const LEFT: readonly [names: RegExp, why: string][] = [
     /^(wal_(receiver|sender)_timeout|wal_receiver_status_interval|wal_retrieve_retry_interval)$/,
     'a failover must notice a dead connection soon',
   ],
+  [/^default_transaction_read_only$/, 'the new primary is there to accept writes'],
   [/^sync_replication_slots$/, 'pgorbit sets it if wal_level is logical'],
 ];
 const FOR_CLIENT_CERTIFICATES = /^ssl_(ca_file|crl_file|crl_dir)$/;
@@ -163,6 +164,7 @@ const OTHERWISE: Readonly<Record<string, string>> = {
   archive_command: '',
   archive_library: '',
   archive_timeout: '0',
+  default_transaction_read_only: 'off',
   synchronous_commit: 'on',
 };
 

@@ -1,25 +1,20 @@
 /** Looks at a server before it is adopted. Changes nothing, neither there nor here. */
 import { refuseAll } from '../../../agent/checks/machine.ts';
-import { ADOPTED_SUPERUSER } from '../../../engine/accounts.ts';
-import { readNeeds } from '../../../engine/builds/needs.ts';
 import { type ForeignServer, shownServer } from '../../../engine/foreign/server.ts';
 import { candidatesOf } from '../../../engine/foreign/uri.ts';
 import type { Sql } from '../../../engine/sql.ts';
 import { requireName } from '../../../manifest/names.ts';
-import type { Needs } from '../../../model/build.ts';
-import type { SecretsDocument } from '../../../model/spec.ts';
 import { hasCode } from '../../../system/errors.ts';
 import { isLocal } from '../../../wire/remote-tls.ts';
 import { type Manifest, type ManifestInput, parseManifest } from '../../change/manifest.ts';
 import type { Control } from '../../control.ts';
-import { drawSecrets } from '../../machine/identity.ts';
 import { type AccessPlan, planAccess } from './access.ts';
 import { reach, type Reached, replicationObstacle, sessionOn } from './connect.ts';
 import type { Difference, Obstacle, Remark, SourceFacts } from './facts.ts';
-import { checkHosts } from './here.ts';
+import { checkHosts, needsOf } from './hosts.ts';
 import { firstObstacles, judgeSource } from './judge.ts';
 import { DEFAULT_NAME, defaultTopology } from './manifest.ts';
-import { needsUnder, onlyGroup, planManifest } from './plan.ts';
+import { onlyGroup, planManifest } from './plan.ts';
 import { filesOf, readFacts, readSettings } from './read.ts';
 import { readRules } from './rule-files.ts';
 import type { SourceSettings } from './settings.ts';
@@ -53,15 +48,11 @@ export interface Survey {
   ready: Ready | null;
 }
 
-/** What a move needs. It contains passwords. */
+/** What a move needs. `server` has the password. */
 export interface Ready {
   server: ForeignServer;
   facts: SourceFacts;
   manifest: Manifest;
-  /** For checkBuilds() on the hosts of other machines, when they have joined. */
-  needs: Needs;
-  /** The roles of the new cluster, which the manifest's rules admit. The source has none of them. */
-  secrets: SecretsDocument;
 }
 
 export const adoptionSlot = (cluster: string): string =>
@@ -73,7 +64,7 @@ export const adoptionSlot = (cluster: string): string =>
  */
 export async function surveySource(control: Control, request: SurveyRequest): Promise<Survey> {
   const { env, cwd, progress } = control;
-  if (request.name !== undefined) requireName(request.name, 'cluster', '--name');
+  if (request.name !== undefined) requireName(request.name, 'cluster', '--cluster');
   const base = parseManifest(
     request.manifest ?? {
       text: defaultTopology(request.name ?? DEFAULT_NAME),
@@ -109,7 +100,7 @@ export async function surveySource(control: Control, request: SurveyRequest): Pr
   const found = isReadable ? await examine(control, reached, base, report) : null;
   progress.done(`PostgreSQL ${reached.version} at ${where}`);
   if (found === null || report.obstacles.length > 0) return { report, ready: null };
-  return { report, ready: { ...found, server, secrets: drawSecrets(ADOPTED_SUPERUSER) } };
+  return { report, ready: { ...found, server } };
 }
 
 /** Fills in the report. */
@@ -118,7 +109,7 @@ async function examine(
   reached: Reached,
   base: Manifest,
   report: SurveyReport,
-): Promise<Omit<Ready, 'server' | 'secrets'>> {
+): Promise<Omit<Ready, 'server'>> {
   const { server } = reached;
   const sql = sessionOn(server);
   try {
@@ -139,13 +130,12 @@ async function examine(
         !isLocal(server.host) &&
         Object.values(manifest.spec.hosts).every(({ address }) => isLocal(address)),
     });
-    const found = await readNeeds((database) => sessionOn(server, database), server.database);
-    const needs = needsUnder(found, group);
+    const needs = await needsOf(server, group);
     const ofHosts = await checkHosts(control, manifest.spec, group, facts, needs);
     report.obstacles.push(...ofSource.obstacles, ...planned.obstacles, ...ofHosts.obstacles);
     report.warnings.push(...ofSource.warnings, ...ofHosts.warnings);
     Object.assign(report, { facts, differences, manifest: manifest.text });
-    return { facts, manifest, needs };
+    return { facts, manifest };
   } finally {
     await sql.close();
   }

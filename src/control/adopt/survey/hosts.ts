@@ -1,4 +1,4 @@
-/** Checks whether the hosts on this machine can take the source's data. */
+/** Checks whether the hosts can take the source's data. */
 import { stat } from 'node:fs/promises';
 import { isAbsolute } from 'node:path';
 import { checkMachine } from '../../../agent/checks/machine.ts';
@@ -6,8 +6,9 @@ import { placeIn, volumesHere } from '../../../agent/host/storage.ts';
 import { volumeOf } from '../../../decide/group/on-volume.ts';
 import { describeBuild } from '../../../engine/builds/describe.ts';
 import { judgeBuild } from '../../../engine/builds/judge.ts';
-import { questionOf } from '../../../engine/builds/needs.ts';
+import { questionOf, readNeeds } from '../../../engine/builds/needs.ts';
 import { findEngine } from '../../../engine/find.ts';
+import type { ForeignServer } from '../../../engine/foreign/server.ts';
 import type { Needs } from '../../../model/build.ts';
 import type { ClusterSpec, GroupSpec } from '../../../model/spec.ts';
 import { exists } from '../../../system/durable.ts';
@@ -15,11 +16,15 @@ import { PgorbitError } from '../../../system/errors.ts';
 import { nearestFolder } from '../../../system/nearest-folder.ts';
 import { chooseDriver } from '../../../volume/probe.ts';
 import { judgeSpace, readSpace, type SpaceFacts } from '../../../volume/space.ts';
+import { checkBuilds } from '../../builds/check.ts';
+import type { Cluster } from '../../cluster.ts';
 import type { Control } from '../../control.ts';
 import { readCluster } from '../../machine/admin.ts';
 import { ownAddresses } from '../../machine/machine.ts';
 import { formatBytes } from '../../units.ts';
+import { sessionOn } from './connect.ts';
 import type { Obstacle, Remark, SourceFacts } from './facts.ts';
+import { needsUnder } from './plan.ts';
 
 /** Returns an obstacle if the copies would leave the file system too full for new members. Pure. */
 export function judgeRoom(
@@ -88,6 +93,26 @@ async function checkFiles({ settings }: GroupSpec): Promise<Obstacle[]> {
   return found;
 }
 
+export const needsOf = async (server: ForeignServer, group: GroupSpec): Promise<Needs> =>
+  needsUnder(await readNeeds((database) => sessionOn(server, database), server.database), group);
+
+/** Asks the hosts of a cluster that follows `server`, on all machines. Throws `build-unfit`. */
+export async function requireFitBuilds(cluster: Cluster, server: ForeignServer): Promise<void> {
+  const { engine, groups } = (await cluster.document()).spec;
+  for (const group of Object.values(groups)) {
+    const hosts = Object.values(group.members).flatMap(({ role, host }) =>
+      role === 'logger' ? [] : host,
+    );
+    await checkBuilds(cluster, {
+      needs: await needsOf(server, group),
+      engine,
+      hosts,
+      purpose: 'join',
+    });
+  }
+}
+
+/** Checks the hosts on this machine, before the cluster exists. */
 export async function checkHosts(
   { home, env }: Control,
   spec: ClusterSpec,
@@ -108,7 +133,7 @@ export async function checkHosts(
     warnings.push({
       kind: 'other-hosts',
       message: `the builds and disks of hosts on other machines are not checked yet: ${remote.join(', ')}`,
-      hint: 'run this dry run there, too, with the same manifest',
+      hint: 'their builds are checked after the copy; to know it now, repeat the dry run there with the same manifest',
     });
   try {
     const build = await describeBuild(await findEngine(spec.engine, home), questionOf(needs));
