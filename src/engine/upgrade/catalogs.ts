@@ -24,7 +24,7 @@ export const DROP_COLUMN_VERSIONS = `update pg_attribute
  * what depends on them. The agent puts them back into their places afterwards.
  */
 const DISOWN = `do $$ declare one record; begin
-  for one in select classid, objid, o.type, o.schema, o.identity from (${OWN_OBJECTS}) own, pg_identify_object(classid, objid, 0) o loop
+  for one in select classid, objid, o.type, o.schema, o.identity from (${OWN_OBJECTS}) own, pg_identify_object(classid, objid, 0) o where o.type <> 'type' loop
     execute format('alter extension plpgsql drop %s %s', one.type, one.identity);
     if one.schema = 'pg_catalog' then execute format('alter view %s set schema pgorbit', one.identity); end if;
     delete from pg_init_privs where classoid = one.classid and objoid = one.objid;
