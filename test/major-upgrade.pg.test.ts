@@ -186,13 +186,13 @@ groups:
   b: { storage: local, members: { b1: { host: h1, role: primary, port: ${firstPort + 21} } } }
 `);
     const majors = async () => (await cluster.waitHealthy()).groups.map(({ major }) => major);
-    await cluster.must('sql', '--group', 'b', 'create extension adminpack');
+    await cluster.must('sql', '--group', 'b', '-c', 'create extension adminpack');
     expect((await cluster.cli(...UPGRADE)).stderr).toContain('adminpack');
     expect(await majors()).toEqual([18, 15]);
     await cluster.must('down');
     await cluster.must('up');
     expect(await majors()).toEqual([18, 15]);
-    await cluster.must('sql', '--group', 'b', 'drop extension adminpack');
+    await cluster.must('sql', '--group', 'b', '-c', 'drop extension adminpack');
     expect(await cluster.must(...UPGRADE)).toMatchObject({ groups: [{ group: 'b' }] });
     expect(await majors()).toEqual([18, 18]);
     expect(readFileSync(manifestFile(), 'utf8')).toContain('version: 18');

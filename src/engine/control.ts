@@ -174,3 +174,13 @@ export async function readControlFile(dataDir: string): Promise<ControlData> {
 export const controlTask = task('control', ({ dataDir }: { dataDir: string }) =>
   readControlFile(dataDir),
 );
+
+/** ControlFileData.unloggedLSN, which a recovery resets. */
+export const unloggedLsnOf = (bytes: Buffer): bigint =>
+  bytes.readBigUInt64LE(layoutOf(bytes)!.afterCheckpoint);
+
+export function setUnloggedLsn(bytes: Buffer, lsn: bigint): void {
+  const { afterCheckpoint, crc } = layoutOf(bytes)!;
+  bytes.writeBigUInt64LE(lsn, afterCheckpoint);
+  bytes.writeUInt32LE(crc32c(bytes.subarray(0, crc)), crc);
+}

@@ -11,6 +11,7 @@ import '../engine/later-writes.ts';
 import '../engine/pidfile.ts';
 import '../engine/preflight.ts';
 import '../engine/tablespaces.ts';
+import '../engine/unlogged.ts';
 import '../volume/folder-tasks.ts';
 import '../wal/inspect.ts';
 import './logger/process.ts';

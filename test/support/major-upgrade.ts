@@ -20,6 +20,7 @@ export const SAMPLE = `create schema shop;
   create table shop.low partition of shop.parts default;
   insert into shop.parts select generate_series(1, 500);
   create unlogged table shop.cache as select generate_series(1, 500) as n;
+  create index on shop.cache using gist (point(n, n));
   create materialized view shop.totals as select count(*) from shop.orders;
   select lo_from_bytea(4711, 'a large object');`;
 
@@ -32,10 +33,15 @@ async function output(run: Runner, program: string, ...args: string[]): Promise<
   return stdout;
 }
 
-/** The dump of the sample, by the same program for both versions, and without its comments. */
+/**
+ * The dump of the sample, by the same program for both versions. Comments are left out, and so is an
+ * option that only some releases give to every column (engine/upgrade/catalogs.ts).
+ */
 export async function dumpOf(run: Runner, uri: string): Promise<string> {
   const dump = await output(run, 'pg_dump', '--schema=shop', '--large-objects', uri);
-  return dump.replaceAll(/^(--|\\(un)?restrict ).*\n/gm, '');
+  return dump
+    .replaceAll(/^(--|\\(un)?restrict |.*\(pg_attver=).*\n/gm, '')
+    .replaceAll(/\n+/g, '\n');
 }
 
 /** Throws if amcheck finds a fault in the database. */

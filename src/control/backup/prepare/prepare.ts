@@ -11,6 +11,7 @@ import { outlineStored } from '../../../backup/verify.ts';
 import { ARCHIVE_SLOT } from '../../../decide/group/goals.ts';
 import { openDataDirectory } from '../../../engine/data-directory.ts';
 import type { SqlSession } from '../../../engine/sql.ts';
+import { keepingUnlogged } from '../../../engine/unlogged.ts';
 import type { PreparationJob } from '../../../members/postgres/restore-process.ts';
 import { requireFree } from '../../../members/storage/folders.ts';
 import type { PreparedData } from '../../../model/restore.ts';
@@ -50,7 +51,10 @@ export async function prepareData(
   if (source === null) control.progress.step('begin a new timeline');
   const { timeline, backup = null } =
     source === null
-      ? { ...(await beginTimeline(base)), backup: null }
+      ? {
+          ...(await keepingUnlogged(account, join(dir, 'data'), () => beginTimeline(base))),
+          backup: null,
+        }
       : await fromBackup(control, job, source, base);
   const timelines = await openDataDirectory(account, join(dir, 'data')).history(timeline);
   return { timeline, timelines, backup, subscriptions };
