@@ -15,6 +15,10 @@ const LONG = { timeout: 600_000 };
 const settings = { shared_buffers: '16MB' };
 const run = ([file, ...args]: string[]) => runProgram(file!, args);
 
+/** A standby's sequences are ahead of the primary's, and an upgrade may drop `pg_attver`. */
+const sampleAt = async (uri: string): Promise<string> =>
+  (await dumpOf(run, uri)).replaceAll(/^.*(setval\(|pg_attver=).*\n/gm, '');
+
 async function open(manifest: (cluster: TestCluster) => string): Promise<TestCluster> {
   const cluster = await TestCluster.open();
   onTestFinished(() => cluster.destroy());
@@ -45,7 +49,7 @@ async function expectWhole(cluster: TestCluster, major: number, dump: string): P
     await expect.poll(() => askMember(cluster, `select to_regclass('${mark}')`, name)).toBe(mark);
     expect(await askMember(cluster, 'show server_version', name)).toMatch(`${major}.`);
     const uri = await cluster.uri('--member', name);
-    expect(await dumpOf(run, uri)).toBe(dump);
+    expect(await sampleAt(uri)).toBe(dump);
     await amcheck(run, uri);
   }
 }
@@ -65,7 +69,7 @@ describe.skipIf(suite.skip)(`${suite.name}`, () => {
         standby(one, 2, 'host: far, source: replica') +
         standby(one, 3, 'host: h2'),
     );
-    const dump = await dumpOf(run, await cluster.uri());
+    const dump = await sampleAt(await cluster.uri());
     await expectWhole(cluster, 15, dump);
     // s3 misses the end of the old WAL. The server of s2 receives it, but outlives its agent.
     await cluster.must('stop', 's3');
@@ -87,7 +91,7 @@ describe.skipIf(suite.skip)(`${suite.name}`, () => {
 
   test('take over with the first commit, if the primary is lost right after it', LONG, async () => {
     const cluster = await open(quorum);
-    const dump = await dumpOf(run, await cluster.uri());
+    const dump = await sampleAt(await cluster.uri());
     const [target] = targetsOf(await cluster.uri('--member', 'n1'));
     const upgrading = cluster.cli(...UPGRADE);
     let postmaster = 0;
@@ -116,6 +120,26 @@ describe.skipIf(suite.skip)(`${suite.name}`, () => {
     await expectWhole(cluster, 18, dump);
   });
 
+  test('keep their old data until they have the new ones', LONG, async () => {
+    const cluster = await open(quorum);
+    const dump = await sampleAt(await cluster.uri());
+    const upgrading = cluster.start(UPGRADE);
+    onTestFinished(() => void upgrading.stop());
+    const step = async () => (await cluster.group()).restore?.step;
+    await expect.poll(step, { timeout: 200_000 }).toBe('stop');
+    await cluster.killAgent('h2');
+    const version = () => askMember(cluster, 'show server_version', 'n1');
+    await expect.poll(version, { timeout: 200_000 }).toMatch(/^18\./);
+    await cluster.killWithAgent('n1');
+    await cluster.must('agent', '--background', '--host', 'h2');
+    const waits = async () => (await cluster.member('n2')).state;
+    await expect.poll(waits, { timeout: 120_000 }).toBe('attaching');
+    await cluster.must('upgrade', '--rollback', '--accept-loss');
+    expect(await cluster.primary()).toMatchObject({ name: 'n2' });
+    await cluster.must('up');
+    await expectWhole(cluster, 15, dump);
+  });
+
   const network = `are cloned on a network volume${whyNot === null ? '' : ` (skipped: ${whyNot})`}`;
   test.skipIf(whyNot !== null)(`${network}`, LONG, async () => {
     const cluster = await open((one) => {
@@ -126,7 +150,7 @@ describe.skipIf(suite.skip)(`${suite.name}`, () => {
         standby(one, 1, 'host: h3, source: replica')
       );
     });
-    const dump = await dumpOf(run, await cluster.uri());
+    const dump = await sampleAt(await cluster.uri());
     await cluster.must(...UPGRADE);
     await expectWhole(cluster, 18, dump);
     expect(await membersWith(cluster, 'files-reused')).toEqual(['s1']);

@@ -126,6 +126,13 @@ describe('the other members in a major upgrade', () => {
     expect(scene.decide().promotion).toMatchObject({ phase: 'promote', candidate: 'n2' });
   });
 
+  it('offer their old data for a rollback, as long as they have no new ones', () => {
+    const scene = started().quiet('n1');
+    scene.report('n2', { incarnation: 0 }).wait(20_000);
+    ask(scene, { do: 'rollback', acceptLoss: true });
+    expect(scene.record!.restore).toMatchObject({ member: 'n2', step: 'prepare' });
+  });
+
   it('never elect a replica that still runs with the old data', () => {
     const scene = started().quiet('n1');
     scene.report('n2', { ...RUNS, incarnation: 1, inRecovery: true, lsn: 'F/0' });

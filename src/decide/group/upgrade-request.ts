@@ -76,7 +76,7 @@ export const answers = (context: Context, name: string): boolean =>
 function notYetUpgraded(context: Context): string | null {
   const { members, voters } = context.record;
   const replicas = Object.values(members).filter(({ role }) => role === 'replica');
-  if (replicas.some(({ joined }) => joined)) return null;
+  if (replicas.some(({ name, joined }) => joined && answers(context, name))) return null;
   const [found] = replicas
     .filter(({ name }) => answers(context, name) && context.spec.members[name]?.promote !== false)
     .filter(({ name, incarnation }) => (context.report(name)?.incarnation ?? 0) < incarnation)

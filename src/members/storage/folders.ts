@@ -135,13 +135,20 @@ export abstract class Folders {
     suffix: string,
     options: CloneOptions & { marker: Marker },
   ): Promise<void> {
-    const { volume } = this.environment;
+    const { volume, machine, account } = this.environment;
     const [kept, dir] = [await this.#dataBefore(number), this.pathOf(suffix)];
     if (volume.driver === 'copy') {
       const { logical, free } = await volume.usage([{ name: this.place.member, dir: kept }]);
       requireFree(dir, logical, free);
     }
     await volume.cloneMember(kept, dir, options);
+    if (kept === this.pathOf(`${REPLACED}${number}`)) return;
+    // A member that reuses its old files renames their control file before it changes any of them.
+    const data = machine.openData(account, join(kept, 'data'));
+    if ('unreadable' in (await data.look({ written: null, quorum: false })).control)
+      throw new PgorbitError('unsafe', `${this.place.member} no longer has its old data`, {
+        hint: 'it has got the upgraded data meanwhile; see `pgorbit status`',
+      });
   }
 
   /**
