@@ -119,6 +119,7 @@ export class AdoptionKeeper {
       host: member.address,
       port: member.port,
       ...view.secrets!.agent,
+      database: view.secrets!.adoption?.server.database ?? 'postgres',
       remoteTls: remoteTlsOf(serverTls(group?.settings ?? {}), ca()),
     });
     try {
