@@ -54,7 +54,10 @@ export const ownAccess = ({
 }: Member): Pick<Configuration, 'hba' | 'ident'> => ({
   hba: renderHba({
     replicationUser: secrets.replication.user,
-    ownUsers: [secrets.agent.user, secrets.monitor.user],
+    // The agent has to log in with its next account before it can load other rules.
+    ownUsers: [secrets.agent, secrets.monitor, secrets.adoption?.own.agent].flatMap(
+      (account) => account?.user ?? [],
+    ),
     rules: orders.spec.hba ?? [],
     routers: (orders.spec.router ?? null) !== null,
     logicalSlots: keepsLogicalSlots({
