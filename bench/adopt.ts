@@ -96,7 +96,8 @@ async function move(create: (typeof SOURCES)[string], scale: number): Promise<Ro
     const { tps } = await load.stop();
     await cluster.kill((await cluster.primary()).name);
     const killed = performance.now();
-    const failover = seconds(Math.max(...(await allWrite(killed))) - killed);
+    const failover = seconds((await writers[0]!.acknowledgedAfter(killed, ANSWER_MS)) - killed);
+    await cluster.waitHealthy();
     await Promise.all(writers.map((writer) => writer.stop()));
     const verdicts = await Promise.all(writers.map((writer) => writer.verify()));
     return {

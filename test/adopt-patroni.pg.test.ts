@@ -68,9 +68,13 @@ describe.skipIf(skip)(`${name}`, () => {
     expect(advice.join()).toContain('systemctl disable --now patroni');
     const { name: first } = await cluster.primary();
     await cluster.kill(first);
-    await writer.acknowledgedAfter(performance.now(), 90_000);
+    await cluster.waitHealthy({ timeoutMs: 120_000 });
+    // The router may have kept the client's connection.
+    const { count } = writer.acknowledgements;
+    await expect
+      .poll(() => writer.acknowledgements.count, { timeout: 60_000 })
+      .toBeGreaterThan(count);
     await writer.stop();
-    await cluster.waitHealthy();
     expect((await cluster.primary()).name).not.toBe(first);
     expect(await writer.verify()).toMatchObject({ missing: [] });
   });
