@@ -1,6 +1,7 @@
 /** Lists the files to clone from a data directory, in the right order. */
 import { lstat, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { readControlFile } from '../engine/control.ts';
 import { ifMissing } from '../system/errors.ts';
 import { isExcluded } from './exclusion.ts';
 
@@ -25,6 +26,8 @@ export const CONTROL_FILE = 'global/pg_control';
 export async function planClone(source: string): Promise<PlannedEntry[]> {
   const plan: PlannedEntry[] = [];
   const folders = [''];
+  // Data that were shut down cleanly need no recovery, which would empty the unlogged relations.
+  const keepsUnlogged = (await readControlFile(source).catch(() => null))?.state === 'shut down';
   let control: PlannedEntry | null = null;
   for (let folder = folders.pop(); folder !== undefined; folder = folders.pop()) {
     const own = await entryAt(source, folder);
@@ -33,7 +36,7 @@ export async function planClone(source: string): Promise<PlannedEntry[]> {
     );
     if (own === null || entries === null) continue;
     plan.push(own);
-    const names = new Set(entries.map(({ name }) => name));
+    const names = new Set(keepsUnlogged ? [] : entries.map(({ name }) => name));
     for (const { name } of entries) {
       const path = folder === '' ? name : `${folder}/${name}`;
       if (isExcluded(path, names)) continue;
