@@ -18,7 +18,13 @@ export class OddServer {
   private constructor(folder: string, bin: string, port: number) {
     this.folder = folder;
     this.#bin = bin;
-    this.target = { host: '127.0.0.1', port, user: 'The Boss', password: PASSWORD, database: 'template1' };
+    this.target = {
+      host: '127.0.0.1',
+      port,
+      user: 'The Boss',
+      password: PASSWORD,
+      database: 'template1',
+    };
   }
 
   /**
@@ -34,8 +40,17 @@ export class OddServer {
     }
     await server.write('password', PASSWORD);
     await server.#run('initdb', [
-      '-D', 'data', '-U', server.target.user, '--pwfile=password', '--no-sync',
-      '--locale=C', '-E', 'LATIN1', `--wal-segsize=${segmentMb}`, `--waldir=${folder}/wal`,
+      '-D',
+      'data',
+      '-U',
+      server.target.user,
+      '--pwfile=password',
+      '--no-sync',
+      '--locale=C',
+      '-E',
+      'LATIN1',
+      `--wal-segsize=${segmentMb}`,
+      `--waldir=${folder}/wal`,
     ]);
     await server.#run('pg_checksums', ['--disable', '--no-sync', 'data']).catch(() => undefined);
     for (const name of ['postgresql.conf', 'pg_hba.conf', 'pg_ident.conf'])
@@ -55,7 +70,11 @@ include_dir 'conf.d'\n`,
     );
     await server.write('etc/conf.d/app.conf', "timezone = 'Asia/Tokyo'\napp.mode = '0640'\n");
     await server.write('etc/users', '"The Boss", app # and\nlegacy, postgres\n');
-    await server.rules('host all @users 127.0.0.1/32 md5', 'host replication all 127.0.0.1/32 md5');
+    await server.rules(
+      'local all all peer',
+      'host all @users 127.0.0.1/32 md5',
+      'host replication all 127.0.0.1/32 md5',
+    );
     await server.write('data/standby.signal', '');
     await server.start();
     await server.control('promote');

@@ -10,7 +10,7 @@ const filesOf = (texts: Record<string, string>): RemoteFiles => ({
     ),
 });
 const carried = (plan: ReturnType<typeof planAccess>): string[] =>
-  plan.hba.slice(2, -2).map(({ text }) => text);
+  plan.hba.slice(1, -1).map(({ text }) => text);
 
 test('writes out included files, and keeps quotation marks', async () => {
   const files = filesOf({
@@ -19,7 +19,8 @@ host "all","a ""b"" #c"  @admins,+staff \\
    10.0.0.0 255.0.0.0 md5 # comment\r
 include_if_exists absent.conf
 include_dir "more d"
-local all "@x" peer map=os`,
+local all all peer
+host all "@x" all ident map=os`,
     '/etc/admins': 'ann, bob # comment\n@/others',
     '/others': '"C D"',
     '/etc/more d/2.conf': 'hostssl all all all cert',
@@ -32,11 +33,12 @@ local all "@x" peer map=os`,
     'host "all","a ""b"" #c" ann,bob,"C D",+staff 10.0.0.0 255.0.0.0 md5',
     'host replication all ::1/128 trust',
     'hostssl all all all cert',
-    'local all "@x" peer map=os',
+    'host all "@x" all ident map=os',
   ]);
   expect(plan).toMatchObject({
     ident: [{ text: 'os /^(.*)$ \\1' }],
-    methods: ['md5', 'trust', 'cert', 'peer'],
+    methods: ['md5', 'trust', 'cert', 'ident'],
+    admitsLocal: true,
     checksClients: true,
     obstacles: [],
   });

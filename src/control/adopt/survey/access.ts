@@ -19,6 +19,8 @@ export interface AccessPlan {
   checksClients: boolean;
   /** Whether a rule admits clients of other machines without TLS. */
   admitsPlain: boolean;
+  /** Whether a rule admits clients of the Unix socket. Such rules are not carried over. */
+  admitsLocal: boolean;
   obstacles: Obstacle[];
 }
 
@@ -45,13 +47,13 @@ export const checksClient = (rule: string): boolean =>
 export function planAccess(hba: readonly Fields[], ident: readonly Fields[]): AccessPlan {
   const plan: AccessPlan = {
     hba: [
-      { text: `local all ${ADOPTED_SUPERUSER} scram-sha-256`, comment: 'For `pgorbit uri`:' },
-      { text: `host all ${ADOPTED_SUPERUSER} all scram-sha-256` },
+      { text: `host all ${ADOPTED_SUPERUSER} all scram-sha-256`, comment: 'For `pgorbit uri`:' },
     ],
     ident: [],
     methods: [],
     checksClients: false,
     admitsPlain: false,
+    admitsLocal: false,
     obstacles: [],
   };
   const refuse = (kind: string, message: string, hint: string): void =>
@@ -59,6 +61,11 @@ export function planAccess(hba: readonly Fields[], ident: readonly Fields[]): Ac
   const carried: Line[] = [];
   for (const fields of hba) {
     const { match, method, options } = partsOf(fields);
+    // A member's socket is for pgorbit, whose routers log in there with their clients' passwords.
+    if (match[0]![0] === 'local') {
+      plan.admitsLocal ||= method !== 'reject';
+      continue;
+    }
     const secret = options.find((option) => SECRET_OPTION.test(option))?.split('=')[0];
     // A line in which the method is not where it belongs may have a secret anywhere.
     const named = textOf(match).replace(/\S*=.*/, '…');
@@ -87,14 +94,10 @@ export function planAccess(hba: readonly Fields[], ident: readonly Fields[]): Ac
       /^host(nossl|nogssenc|gssenc)?$/.test(match[0]![0]!) && !LOOPBACK.test(match[3]![0]!);
   }
   if (carried[0] !== undefined) carried[0].comment ??= 'From the source:';
-  plan.hba.push(
-    ...carried,
-    {
-      text: 'local all all reject',
-      comment: 'The source refuses all others. Without these lines, a password would admit them:',
-    },
-    { text: 'host all all all reject' },
-  );
+  plan.hba.push(...carried, {
+    text: 'host all all all reject',
+    comment: 'The source refuses all others. Without this line, a password would admit them:',
+  });
   for (const text of ident.map(textOf)) {
     const error = checkIdentMapping(text);
     if (error === null) plan.ident.push({ text });

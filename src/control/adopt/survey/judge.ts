@@ -15,6 +15,8 @@ export interface Case {
   platform: string;
   /** The methods of authentication in the source's rules. */
   methods: readonly string[];
+  /** Whether the source admits clients of its Unix socket. */
+  admitsLocal: boolean;
   hasRouter: boolean;
   /** Whether the source is on another machine, and the cluster's hosts only have loopback addresses. */
   becomesUnreachable: boolean;
@@ -182,7 +184,7 @@ const WARNINGS: readonly Row[] = [
   [
     'no-password',
     ({ hasRouter, methods }) => {
-      const others = methods.filter((one) => !/^(scram-sha-256|md5|password|peer)$/.test(one));
+      const others = methods.filter((one) => !/^(scram-sha-256|md5|password)$/.test(one));
       return (
         hasRouter &&
         others.length > 0 && [
@@ -191,6 +193,14 @@ const WARNINGS: readonly Row[] = [
         ]
       );
     },
+  ],
+  [
+    'socket',
+    ({ admitsLocal }) =>
+      admitsLocal && [
+        "the source's Unix socket and its `local` rules are not carried over",
+        'give the programs that use the socket a password, an address of the cluster and a `host` rule',
+      ],
   ],
   [
     'unlogged',

@@ -125,6 +125,7 @@ async function examine(
       slot: report.slot,
       platform: `${process.platform} ${process.arch}`,
       methods: access.methods,
+      admitsLocal: access.admitsLocal,
       hasRouter: group.router != null,
       becomesUnreachable:
         !isLocal(server.host) &&
