@@ -75,6 +75,7 @@ describe.skipIf(quorum.skip)(`${quorum.name}`, () => {
 
   longTest('names what stands in the way, and changes nothing', async () => {
     const { pid } = await cluster.primary();
+    await expectRefusal(['upgrade', '--rollback'], 'has kept no data');
     await expectRefusal(['upgrade', '--major', '18', '--bin', OLD_BIN], 'contains PostgreSQL 15');
     await ask("begin; create table held (); prepare transaction 'forgotten'");
     await expectRefusal(UPGRADE, 'forgotten');

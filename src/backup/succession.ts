@@ -27,7 +27,7 @@ async function readSuccessions(system: SystemFolder): Promise<Succession[]> {
 }
 
 /** The system that the group had at this time; null if it has never had another one. Pure. */
-export const systemAt = (successions: readonly Succession[], ms: number): string | null =>
+const systemAt = (successions: readonly Succession[], ms: number): string | null =>
   successions.find(({ at }) => at > ms)?.from ?? successions.at(-1)?.to ?? null;
 
 const systemsIn = (successions: readonly Succession[]): Set<string> =>

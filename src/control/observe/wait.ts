@@ -85,7 +85,8 @@ export async function waitOperation(
 /**
  * Polls the status until `missingIn` returns no unmet condition, and returns that status. Meanwhile
  * reports new events, and new errors of members.
- * @param told the errors that have been reported already
+ * @param told the errors that have been reported already, and the ids of operations whose failure
+ * the caller reports
  */
 export async function waitFor(
   control: Control,
@@ -102,7 +103,9 @@ export async function waitFor(
   for (;;) {
     try {
       const status = await cluster.status();
-      for (const event of await events.next()) control.progress.report({ kind: 'event', event });
+      for (const event of await events.next())
+        if (!event.kind.endsWith('-failed') || !told.has(event.operation ?? ''))
+          control.progress.report({ kind: 'event', event });
       for (const complaint of complaints(status)) {
         if (!told.has(complaint)) control.progress.warn(complaint);
         told.add(complaint);

@@ -4,18 +4,16 @@
  */
 import { resolve } from 'node:path';
 import { requireRelease } from '../../contract/release.ts';
-import { readSpec } from '../../decide/cluster/edit.ts';
 import { unhealthy } from '../../decide/cluster/health.ts';
 import { groupAmong } from '../../decide/cluster/names.ts';
 import { whyNoUpgrade } from '../../decide/cluster/restore.ts';
 import { readNeeds } from '../../engine/builds/needs.ts';
 import { SqlSession } from '../../engine/sql.ts';
-import { setEngine } from '../../manifest/edit.ts';
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
 import type { PreparedData, RestoreAction, RestoreStatus } from '../../model/restore.ts';
 import type { EngineSpec } from '../../model/spec.ts';
 import type { UpgradedData } from '../../model/upgrade.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
 import { same } from '../../system/same.ts';
 import { checkBuilds } from '../builds/check.ts';
 import { record } from '../change/apply.ts';
@@ -91,14 +89,21 @@ export function rollBack(control: Control, acceptLoss: boolean): Promise<MajorOu
       const { state, error } = members.find((one) => one.name === now.member) ?? {};
       return isWanted(now) || (now.step === 'switch' && (state === 'unknown' || error != null));
     });
-    if (group.upgradedFrom === undefined && !(group.restore && isWanted(group.restore)))
-      return null;
+    if (group.upgradedFrom === undefined && !(group.restore && isWanted(group.restore))) {
+      const { groups } = await run.cluster.status();
+      // The agents refuse, unless an upgrade has failed or has been rolled back already.
+      if (groups.some(hasTriedUpgrade)) return null;
+    }
     // A preparation that has begun may have been asked for with another answer to --accept-loss.
     const joins = (now: RestoreStatus): boolean => isWanted(now) && now.step !== 'prepare';
     await carryOut(run, group, { do: 'rollback', acceptLoss }, joins);
     return {};
   });
 }
+
+const hasTriedUpgrade = ({ upgradedFrom, results }: GroupStatus): boolean =>
+  upgradedFrom !== undefined ||
+  results.some(({ kind }) => kind === 'upgrade' || kind === 'rollback');
 
 /** @param work returns null for a group that needs nothing */
 function eachGroup(
@@ -164,7 +169,7 @@ function refuseUnready(group: GroupStatus, major: number): void {
     );
 }
 
-/** Checks that the manifest suits the new version, and that every host can run the databases. */
+/** Checks that every host can run the databases. */
 async function check(
   { control, cluster }: Run,
   { name, members }: GroupStatus,
@@ -172,8 +177,6 @@ async function check(
   { willReindex = false }: MajorOptions,
 ): Promise<void> {
   control.progress.step(`check the hosts of group ${name}`);
-  const { manifest, spec } = await cluster.document();
-  readSpec(setEngine(manifest, engine), '/', spec);
   const { agent } = await fetchLogins(control, cluster);
   const primary = members.find(({ role }) => role === 'primary')!;
   const { address: host, port } = await bySocket(control, cluster.name, name, primary);
@@ -183,7 +186,16 @@ async function check(
   // The hosts of loggers run no server, but their agents look for the engine as well.
   const hosts = members.map((one) => one.host);
   const judging = { purpose: 'upgrade', willReindex, reindexOption: '--will-reindex' } as const;
-  const { warnings } = await checkBuilds(cluster, { needs, engine, hosts, ...judging });
+  const { warnings } = await checkBuilds(cluster, { needs, engine, hosts, ...judging }).catch(
+    (cause: unknown) => {
+      if (!hasCode(cause, 'engine-missing')) throw cause;
+      const message = toReport(cause).message.replace('the manifest requires', '--major asks for');
+      throw new PgorbitError('engine-missing', message, {
+        hint: `run \`pgorbit engine install ${engine.version}\` on every host, or name the folder of such a build with --bin; \`pgorbit engine ls\` lists them`,
+        cause,
+      });
+    },
+  );
   for (const { message, hint } of warnings) control.progress.warn(`${message} (${hint})`);
 }
 

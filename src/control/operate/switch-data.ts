@@ -62,6 +62,7 @@ export async function followSwitch(
       deadline,
       `for the data of group ${group}`,
       follow,
+      new Set([id]),
     );
     return { prepared, result: resultIn(ended)! };
   } catch (error) {

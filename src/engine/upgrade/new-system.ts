@@ -66,10 +66,10 @@ export async function refusedSettings(
   site: Site,
 ): Promise<{ obstacles: Obstacle[]; names: Set<string> }> {
   const build = job.builds.new;
-  const sources: [where: string, remedy: string, Settings][] = [
-    ['the manifest', 'Change it with `pgorbit set`', job.settings],
-    ['ALTER SYSTEM', '`pgorbit set NAME=` removes it', survey.autoSettings],
-    ['postgresql.conf', 'Remove it from that file', survey.baseSettings],
+  const sources: [where: string, remedy: (name: string) => string, Settings][] = [
+    ['the manifest', (name) => `\`pgorbit set ${name}=\` removes it`, job.settings],
+    ['ALTER SYSTEM', (name) => `\`pgorbit set ${name}=\` removes it`, survey.autoSettings],
+    ['postgresql.conf', () => 'Remove it from that file', survey.baseSettings],
   ];
   const found = { obstacles: [] as Obstacle[], names: new Set<string>() };
   const refuse = (name: string, text: string): void => {
@@ -81,14 +81,15 @@ export async function refusedSettings(
     if (all.length === 0 || (await complaint(build, all)) === null) continue;
     for (const setting of all) {
       const said = await complaint(build, [setting]);
-      if (said !== null) refuse(setting[0], `a setting of ${where}: ${said}. ${remedy}`);
+      if (said !== null)
+        refuse(setting[0], `a setting of ${where}: ${said}. ${remedy(setting[0])}`);
     }
   }
   for (const name of survey.sessionSettings)
     if ((await complaint(build, [[name, '0']]))?.includes('unrecognized configuration parameter'))
       refuse(
         name,
-        `ALTER ROLE or ALTER DATABASE has set ${name}, which no longer exists. Reset it`,
+        `ALTER ROLE or ALTER DATABASE has set ${name}, which no longer exists. Reset it; psql's \\drds shows where`,
       );
   const inForce = { ...survey.baseSettings, ...job.settings, ...survey.autoSettings };
   for (const [name, value] of Object.entries(inForce))

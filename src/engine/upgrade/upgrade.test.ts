@@ -29,6 +29,7 @@ const when = (changes: Partial<Circumstances> = {}): Circumstances => ({
   oldMajor: 15,
   newMajor: 18,
   twin: false,
+  copies: changes.twin === true,
   isOlderRelease: false,
   room: { free: GB, folder: '/volume' },
   ...changes,

@@ -64,7 +64,7 @@ async function inPostgres(reached: Reached): Promise<Reached> {
 }
 
 /** Explains a failed login. Pure. */
-export function loginObstacle(server: ForeignServer, error: unknown): Obstacle {
+function loginObstacle(server: ForeignServer, error: unknown): Obstacle {
   const said = error instanceof Error ? error.message || (errnoOf(error) ?? '') : String(error);
   const state = errnoOf(error) ?? '';
   const where = shownServer(server);

@@ -55,8 +55,7 @@ export interface Ready {
   manifest: Manifest;
 }
 
-export const adoptionSlot = (cluster: string): string =>
-  `pgorbit_adopt_${cluster.replaceAll('-', '_')}`;
+const adoptionSlot = (cluster: string): string => `pgorbit_adopt_${cluster.replaceAll('-', '_')}`;
 
 /**
  * Finds all obstacles at once, as far as the source lets it.
