@@ -36,7 +36,9 @@ export class Connections {
    * agent's login. Connecting by Unix socket also takes half as long.
    */
   own(): PostgresClient {
-    const { user } = this.#member.environment.secrets.agent;
+    const { agent, adoption } = this.#member.environment.secrets;
+    // An adoption keeps no former passwords, so a new one is not found by trying.
+    const user = `${agent.user} ${adoption?.server.password}`;
     const target = `${this.#port} ${this.#passwordsBack} ${this.#byAddress} ${user} ${superuserSettings(this.#ownMajor).length}`;
     if (this.#own?.target !== target) {
       void this.#own?.client.close();
