@@ -71,16 +71,19 @@ describe.skipIf(suite.skip)(`${suite.name}`, () => {
     );
     const dump = await sampleAt(await cluster.uri());
     await expectWhole(cluster, 15, dump);
-    // s3 misses the end of the old WAL. The server of s2 receives it, but outlives its agent.
-    await cluster.must('stop', 's3');
-    const upgrading = cluster.must(...UPGRADE);
-    const stops = async () => (await cluster.group()).restore?.step;
-    await expect.poll(stops, { timeout: 200_000 }).toBe('stop');
+    const upgrading = cluster.start(UPGRADE);
+    onTestFinished(() => void upgrading.stop());
+    const step = async () => (await cluster.group()).restore?.step;
+    // s3 misses the end of the old WAL. The server of s2 replays it, but outlives its agent.
+    await expect.poll(step, { timeout: 200_000 }).toBe('prepare');
+    await askMember(cluster, 'select pg_wal_replay_pause()', 's3');
+    await expect.poll(step, { timeout: 200_000 }).toBe('stop');
     await cluster.killAgent('far');
-    await upgrading;
+    const version = () => askMember(cluster, 'show server_version', 'n2');
+    await expect.poll(version, { timeout: 200_000 }).toMatch(/^18\./);
     await askMember(cluster, 'create table later as select generate_series(1, 1000)');
-    await cluster.must('start', 's3');
-    await cluster.must('up');
+    await cluster.must('agent', '--background', '--host', 'far');
+    await upgrading.ended;
     await expectWhole(cluster, 18, dump);
     expect(await membersWith(cluster, 'files-reused')).toEqual(['n2', 's1', 's2']);
     expect(await membersWith(cluster, 'reuse-impossible')).toEqual(['s3']);

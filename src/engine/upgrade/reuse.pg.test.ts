@@ -44,6 +44,8 @@ const MEANWHILE = [
   `insert into shrunk select g, 'again' from generate_series(5000, 5500) g`,
   'vacuum full pg_class',
   'vacuum updated',
+  // Its commit flushes the WAL of the others.
+  `insert into emptied values (1, 'last')`,
 ];
 
 interface Upgraded {
@@ -143,9 +145,12 @@ async function upgrade(checksums: boolean, withTablespace = false): Promise<Upgr
 /** Reuses the files while the primary changes them. */
 async function reuseUnderWrites({ primary, reuse, ask }: Upgraded): Promise<ReuseResult> {
   const left = [...MEANWHILE];
+  let flushes = 0;
   const result = await reuse({
     source: async (statement, params) => {
       if (statement === 'read') await run(primary, left.splice(0, 1));
+      // The second answer says how much WAL is copied.
+      if (statement === 'flush' && (flushes += 1) === 2) await run(primary, left.splice(0));
       return ask(statement, params);
     },
   });
