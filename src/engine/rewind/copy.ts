@@ -1,4 +1,5 @@
 /** Carries out the plan of a rewind, except for pg_wal and the control file. */
+import { writeFileSync } from 'node:fs';
 import { type FileHandle, mkdir, open, rm, rmdir, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ifMissing } from '../../system/errors.ts';
@@ -15,6 +16,8 @@ export interface CopyOptions {
   plan: RewindPlan;
   /** The mode of new files. Folders also get the permission to search them. */
   mode: number;
+  /** Whether writes may block the process. That is much faster for many small files. */
+  blocks?: boolean;
   onProgress: (done: number) => void;
   signal: AbortSignal;
 }
@@ -44,7 +47,9 @@ export async function copyFiles(options: CopyOptions): Promise<number> {
       const chunks = await source.read(batch);
       for (const [index, piece] of batch.entries()) {
         const chunk = chunks[index] ?? null;
-        await writer.write(piece, chunk);
+        if (options.blocks && piece.fresh && chunk !== null)
+          writeFileSync(join(dataDir, piece.path), chunk, { mode });
+        else await writer.write(piece, chunk);
         bytes += chunk?.length ?? 0;
         done += piece.planned;
       }

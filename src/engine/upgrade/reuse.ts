@@ -91,6 +91,7 @@ export async function reuseFiles(options: ReuseOptions): Promise<ReuseResult> {
     source,
     plan: { ...plan, folders: [] },
     mode: 0o600,
+    blocks: true,
     onProgress: (done) => options.onProgress({ done, total: plan.bytes }),
     signal,
   });
