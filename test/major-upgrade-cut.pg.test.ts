@@ -56,9 +56,13 @@ describe.skipIf(builds.skip || reason !== null)(
         }, PATIENT)
         .toBe('healthy');
 
+    /** After a crash, sequences skip some values. */
+    const sample = async (): Promise<string> =>
+      (await dumpOf(run, await uri())).replaceAll(/^.*setval\(.*\n/gm, '');
+
     async function expectData(): Promise<void> {
       expect(await psql('select count(*) from public.ledger')).toBe(String(rows));
-      expect(await dumpOf(run, await uri())).toBe(dump);
+      expect(await sample()).toBe(dump);
       await amcheck(run, await uri());
     }
 
@@ -115,7 +119,7 @@ groups:
       await upAndJoin(Object.fromEntries(HOSTS.map((name) => [name, lab.machine(name)])), manifest);
       // A crash empties unlogged tables.
       await psql(`${SAMPLE} drop table shop.cache; create table public.ledger (n int)`);
-      dump = await dumpOf(run, await uri());
+      dump = await sample();
     }, LONG.timeout);
     afterAll(() => lab?.destroy());
 

@@ -27,6 +27,10 @@ export async function runMajor(context: Context, options: MajorUse): Promise<voi
       : await upgradeMajor(context, { ...options, major });
   for (const { state, reason } of outcome.status.groups)
     if (state !== 'healthy' && rehearse !== true) context.progress.warn(reason);
+  if (major === undefined && outcome.groups.length > 0)
+    context.progress.note(
+      'your replication slots are dropped, subscriptions are disabled, and tablespaces are inside the data directory',
+    );
   const isRehearsal = rehearse === true && outcome.groups.length > 0;
   context.out.text(isRehearsal ? rehearsed(outcome) : switched(outcome, major === undefined));
   context.out.document({ cluster: outcome.status.cluster, ...outcome });

@@ -122,7 +122,7 @@ export function notesOf(
       about(
         tablespaces.filter(isOutside),
         (names) =>
-          `tablespaces move into the data directory, as on a replica: ${names}. Their present folders belong to the old data`,
+          `tablespaces move into the data directory, as on a replica: ${names}. Their present folders keep the old data; delete them yourself after \`pgorbit upgrade --discard\``,
       ),
     ),
     ...notes(
