@@ -74,7 +74,8 @@ export function planManifest({ base, cluster, facts, settings, access }: PlanInp
     obstacles.push({
       kind: 'serializable',
       code: 'setting-refused',
-      message: 'default_transaction_isolation is serializable for the whole server, which standbys refuse',
+      message:
+        'default_transaction_isolation is serializable for the whole server, which standbys refuse',
       hint: "set it for the applications' databases with ALTER DATABASE … SET, and to `read committed` in your manifest",
     });
   return { manifest, differences: planned.differences, obstacles };
