@@ -1,9 +1,11 @@
 /** A major upgrade loses its command or its machines at every step, and still loses no commit. */
+import { readFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { upAndJoin } from '../chaos/machines/join.ts';
 import { Lab, whyNoLab } from '../chaos/machines/lab.ts';
+import type { Machine } from '../chaos/machines/machine.ts';
 import { needingBuilds } from '../src/engine/testing/full-builds.ts';
 import type { GroupStatus, StatusDocument } from '../src/model/api.ts';
 import { amcheck, dumpOf, NEW_BIN, SAMPLE, UPGRADE } from './support/major-upgrade.ts';
@@ -17,10 +19,19 @@ const MOMENTS = {
   'the preparation': /preparing an upgrade/,
   'the checkpoint': /run a checkpoint/,
   'the stop': /stop the primary/,
-  pg_upgrade: /run pg_upgrade/,
+  pg_upgrade: /stop the primary/,
   'the switch': /ends at .* the group continues on PostgreSQL 18/,
   'the start': /is the primary, with the upgraded data/,
 };
+
+const runsPgUpgrade = (machine: Machine): boolean =>
+  machine.processes().some((pid) => {
+    try {
+      return readFileSync(`/proc/${pid}/comm`, 'utf8') === 'pg_restore\n';
+    } catch {
+      return false;
+    }
+  });
 
 const builds = needingBuilds('an upgrade on machines', 15, 18);
 const reason = await whyNoLab();
@@ -126,8 +137,10 @@ groups:
     test.each(Object.entries(MOMENTS))(
       'a power cut of all machines at %s',
       LONG,
-      async (_, moment) => {
+      async (name, moment) => {
         await upgradeUntil(moment);
+        if (name === 'pg_upgrade')
+          await vi.waitUntil(() => lab.machines.some(runsPgUpgrade), { ...PATIENT, interval: 20 });
         await Promise.all(lab.machines.map((one) => one.powerCut()));
         for (const machine of lab.machines) await machine.boot();
         await Promise.all(lab.machines.map((one) => one.cli('agent', '--background')));

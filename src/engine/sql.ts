@@ -100,8 +100,8 @@ export function isAway(error: unknown): boolean {
   // A server that stops removes its Unix socket.
   const { code, syscall } = error as NodeJS.ErrnoException;
   if (code === 'ENOENT' && syscall === 'connect') return true;
-  // node-postgres reports a closed connection with an error that has no code.
-  return AWAY.test(code ?? '') || error.message.startsWith('Connection terminated');
+  // node-postgres reports a closed connection, and one that takes too long, without a code.
+  return AWAY.test(code ?? '') || /^(?:Connection terminated|timeout expired$)/.test(error.message);
 }
 
 /** Explains why a running server failed the agent's query; null if it is starting or stopping. */

@@ -64,6 +64,19 @@ export function restoreReason({
     : null;
 }
 
+/** Says what to do if the only member that has the data of a major upgrade is lost; else null. */
+export function upgradeReason(
+  { upgraded, members }: GroupRecord,
+  reportOf: (member: string) => MemberReport | null,
+): string | null {
+  const replicas = Object.values(members).filter(({ role }) => role === 'replica');
+  const [only, ...others] = replicas.filter(({ name }) => upgraded?.pending?.[name] === undefined);
+  if (upgraded === undefined || only === undefined || others.length > 0) return null;
+  return replicas.length > 1 && reportOf(only.name) === null
+    ? `only ${only.name} has the upgraded data, and the agent of ${only.host} does not report; if that host is lost, \`pgorbit upgrade --rollback --accept-loss\` returns to the old version`
+    : null;
+}
+
 export function keptDataOf(
   { replaced }: MemberRecord,
   report: MemberReport | null,

@@ -42,7 +42,7 @@ import { clientGroups } from '../../decide/cluster/names.ts';
 import { stoppedReasons } from '../../decide/cluster/maintenance.ts';
 import { upgradeStatus } from './after-upgrade.ts';
 import { electionObstacles, pauseStatus, restrictions } from './maintenance.ts';
-import { keptDataOf, restoreReason, restoreStatus } from './restore.ts';
+import { keptDataOf, restoreReason, restoreStatus, upgradeReason } from './restore.ts';
 import { RELEASE } from '../../contract/release.ts';
 import { closedPorts, healthUrl, metricsUrl } from './monitoring.ts';
 import { nameTroubles, withNames } from './names.ts';
@@ -422,7 +422,8 @@ function health(look: Look): Health {
   const { record, members } = look;
   if (look.stopped) return { state: 'down', reason: 'the cluster was stopped by `pgorbit down`' };
   if (record === null) return { state: 'down', reason: 'the group is still being created' };
-  const restoring = restoreReason(record);
+  const restoring =
+    upgradeReason(record, (name) => look.reports.get(name) ?? null) ?? restoreReason(record);
   if (restoring !== null) return { state: 'down', reason: restoring };
   if (!look.settled && record.primary !== null)
     return { state: 'degraded', reason: 'the manifest has just been changed' };

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import { upgradeReason } from '../../agent/status/restore.ts';
 import type { RestoreAction, RestoreReport } from '../../model/restore.ts';
 import { topologyOf, type GroupTopology } from '../../topology/topology.ts';
 import { down, Scene } from './testing/build.ts';
@@ -220,6 +221,10 @@ describe('a rollback', () => {
   it('takes the old data of a replica only on request, if the primary is lost in the switch', () => {
     const scene = switching().quiet('n1');
     scene.wait(61_000);
+    expect(upgradeReason(scene.record!, (name) => scene.reports[name] ?? null)).toContain(
+      '--rollback',
+    );
+    expect(upgradeReason(upgraded().record!, () => scene.reports['n2']!)).toBeNull();
     expect(() => ask(scene, { do: 'rollback', acceptLoss: false })).toThrow('does not report');
     ask(scene, { do: 'rollback', acceptLoss: true });
     expect(scene.record!.restore).toMatchObject({ member: 'n2', step: 'prepare' });
