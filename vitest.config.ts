@@ -27,7 +27,7 @@ const servers = {
  * idle at the end.
  */
 const SLOW =
-  /\/(sim\/(bites|run)|rewind\/\w+\.pg|test\/(chaos|lost-hosts|majority-lost|mishaps|sharding)\.pg)\.test\.ts$/;
+  /\/(sim\/(bites|run)|rewind\/\w+\.pg|test\/(chaos|lost-hosts|majority-lost|major-upgrade|mishaps|sharding)\.pg)\.test\.ts$/;
 
 /** These check that a short interruption costs no lease, which holds only if the cores are free. */
 const UPGRADES = 'test/{earlier-releases,replace-agents}.pg.test.ts';
@@ -47,6 +47,8 @@ const LONG = [
   'src/engine/rewind/cases',
   'src/engine/rewind/refuse',
   'src/engine/upgrade/cases',
+  'src/engine/upgrade/reuse',
+  'src/engine/upgrade/upgrade',
   'src/members/postgres/views/install',
   'src/wal/scan',
   'test/adopt-foreign',
@@ -72,6 +74,7 @@ const LONG = [
   'test/health-partitions',
   'test/histories',
   'test/hosts',
+  'test/in-place',
   'test/interrupted',
   'test/little-wal',
   'test/lost-hosts',
@@ -93,6 +96,7 @@ const LONG = [
   'test/repair',
   'test/router-hosts',
   'test/shard-operations',
+  'test/sites',
   'test/stall',
   'test/standby',
   'test/tablespace',

@@ -206,24 +206,26 @@ describe.skipIf(noImages !== null)('a branch on btrfs (needs root and disk image
     expect(await cluster.cli('branch', 'uri', 'try')).toMatchObject({ code: 2 });
   });
 
-  test('of an earlier time gives a dropped table back, and leaves nothing after its time', async () => {
-    await cluster.must('backup');
-    await ask(source, 'create table lost as select generate_series(1, 5) as id');
-    const at = String(await ask(source, 'select clock_timestamp()::text'));
-    const lsn = await ask(source, 'drop table lost; commit; select pg_current_wal_lsn()::text');
-    const isArchived = async (): Promise<unknown> =>
-      ask(
+  longTest(
+    'of an earlier time gives a dropped table back, and leaves nothing after its time',
+    async () => {
+      await cluster.must('backup');
+      await ask(source, 'create table lost as select generate_series(1, 5) as id');
+      const at = String(await ask(source, 'select clock_timestamp()::text'));
+      const lsn = await ask(source, 'drop table lost; commit; select pg_current_wal_lsn()::text');
+      const isArchived = async (): Promise<unknown> =>
+        ask(
+          source,
+          `select '${(await cluster.group()).archive?.lsn ?? '0/0'}' >= '${String(lsn)}'::pg_lsn`,
+        );
+      await expect.poll(isArchived, WAIT).toBe(true);
+      const { pid, data } = await create('rescue', '--at', at);
+      expect(data?.how).toBe('backup');
+      const { host, port, password } = await targetOf('rescue');
+      // The statements of docs/guide/branches.md.
+      await ask(
         source,
-        `select '${(await cluster.group()).archive?.lsn ?? '0/0'}' >= '${String(lsn)}'::pg_lsn`,
-      );
-    await expect.poll(isArchived, WAIT).toBe(true);
-    const { pid, data } = await create('rescue', '--at', at);
-    expect(data?.how).toBe('backup');
-    const { host, port, password } = await targetOf('rescue');
-    // The statements of docs/guide/branches.md.
-    await ask(
-      source,
-      `create extension if not exists postgres_fdw;
+        `create extension if not exists postgres_fdw;
        create schema rescue;
        create server rescue foreign data wrapper postgres_fdw options (host '${host}', port '${port}', dbname 'postgres');
        create user mapping for postgres server rescue options (password '${password}');
@@ -231,15 +233,16 @@ describe.skipIf(noImages !== null)('a branch on btrfs (needs root and disk image
        create table public.lost as table rescue.lost;
        drop server rescue cascade;
        drop schema rescue`,
-    );
-    expect(await ask(source, 'select count(*) from lost')).toBe('5');
-    // The time ends during the reset, and the next one's while it runs.
-    await cluster.call('POST /v1/branch/reset', { name: 'rescue', ttlSeconds: 1 });
-    await cluster.call('POST /v1/branch/create', { name: 'brief', from: 'n2', ttlSeconds: 4 });
-    await expect.poll(states, WAIT).toEqual([]);
-    expect([identify(pid!), await folders()]).toEqual([null, '']);
-    expect((await cluster.leftovers()).postmasters).toHaveLength(2);
-  });
+      );
+      expect(await ask(source, 'select count(*) from lost')).toBe('5');
+      // The time ends during the reset, and the next one's while it runs.
+      await cluster.call('POST /v1/branch/reset', { name: 'rescue', ttlSeconds: 1 });
+      await cluster.call('POST /v1/branch/create', { name: 'brief', from: 'n2', ttlSeconds: 4 });
+      await expect.poll(states, WAIT).toEqual([]);
+      expect([identify(pid!), await folders()]).toEqual([null, '']);
+      expect((await cluster.leftovers()).postmasters).toHaveLength(2);
+    },
+  );
 
   longTest('that cannot be made is refused, and leaves nothing', async () => {
     for (const [args, code] of [

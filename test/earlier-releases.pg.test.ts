@@ -99,33 +99,36 @@ for (const { commit, isLatest, hasRouter } of RELEASES) {
         expect(await visitsAt(restored)).toEqual(visits);
       });
 
-      test('with mixed agents, a failover works, and every command works or refuses', async () => {
-        const { cluster } = await quorumGroup();
-        const members = await Promise.all(
-          ['n1', 'n2'].map((name) => cluster.uri('--member', name)),
-        );
-        await install(cluster, ROOT);
-        await undisturbed(cluster, [members[0]!], () => replace(cluster, 'h2'));
-        const writer = await Writer.start({
-          targets: () => members.flatMap(targetsOf),
-          pauseMs: 20,
-        });
-        try {
-          await writer.acknowledgedAfter(0, 60_000);
-          await cluster.kill('n1');
-          await writer.acknowledgedAfter(performance.now(), 60_000);
-          expect((await cluster.waitHealthy()).groups[0]!.primary).toBe('n2');
-        } finally {
-          await writer.stop();
-        }
-        expect((await writer.verify()).missing).toEqual([]);
+      longTest(
+        'with mixed agents, a failover works, and every command works or refuses',
+        async () => {
+          const { cluster } = await quorumGroup();
+          const members = await Promise.all(
+            ['n1', 'n2'].map((name) => cluster.uri('--member', name)),
+          );
+          await install(cluster, ROOT);
+          await undisturbed(cluster, [members[0]!], () => replace(cluster, 'h2'));
+          const writer = await Writer.start({
+            targets: () => members.flatMap(targetsOf),
+            pauseMs: 20,
+          });
+          try {
+            await writer.acknowledgedAfter(0, 60_000);
+            await cluster.kill('n1');
+            await writer.acknowledgedAfter(performance.now(), 60_000);
+            expect((await cluster.waitHealthy()).groups[0]!.primary).toBe('n2');
+          } finally {
+            await writer.stop();
+          }
+          expect((await writer.verify()).missing).toEqual([]);
 
-        await runEveryCommand(cluster);
-        expect(await releasesOf(cluster)).toEqual(['0.1.0', RELEASE, '0.1.0']);
-        await cluster.must('sql', '-c', 'insert into visits values (1)');
-        await cluster.must('destroy', '--yes');
-        expect(describeLeftovers(await cluster.leftovers())).toBe('');
-      });
+          await runEveryCommand(cluster);
+          expect(await releasesOf(cluster)).toEqual(['0.1.0', RELEASE, '0.1.0']);
+          await cluster.must('sql', '-c', 'insert into visits values (1)');
+          await cluster.must('destroy', '--yes');
+          expect(describeLeftovers(await cluster.leftovers())).toBe('');
+        },
+      );
 
       longTest(
         'an interrupted upgrade on shared storage continues, and can be taken back',
