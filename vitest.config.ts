@@ -51,6 +51,7 @@ const LONG = [
   'src/engine/upgrade/upgrade',
   'src/members/postgres/views/install',
   'src/wal/scan',
+  'test/adopt-changed',
   'test/adopt-foreign',
   'test/adopt-hosts',
   'test/adopt-killed',

@@ -4,12 +4,14 @@ import type {
   AdoptionPhase,
   AdoptionStatus,
   Origin,
+  SourceConfiguration,
   SourceServer,
   SourceState,
 } from '../model/adoption.ts';
 import type { Accounts } from '../model/spec.ts';
 import { account, position } from './parts.ts';
 import {
+  map,
   nullable,
   number,
   numberOrNull,
@@ -18,6 +20,7 @@ import {
   optional,
   text,
   textOrNull,
+  texts,
   word,
 } from './schema.ts';
 
@@ -57,6 +60,9 @@ export const adoption = objectOf<Adoption>({
     monitor: account,
   }),
   end: nullable(position),
+  configuration: optional(
+    objectOf<SourceConfiguration>({ major: number, settings: map(text), hba: texts, ident: texts }),
+  ),
 });
 
 export const adoptionStatus = objectOf<AdoptionStatus>({

@@ -33,6 +33,14 @@ export interface Origin {
   startFile: string | null;
 }
 
+/** The settings and rules of the source that a manifest can take over. */
+export interface SourceConfiguration {
+  major: number;
+  settings: Record<string, string>;
+  hba: string[];
+  ident: string[];
+}
+
 /**
  * `finishing`: the source is about to be stopped, and routers start. `promoting`: its last WAL has
  * been verified. `abandoned`: the members stop, so that the slot can be dropped.
@@ -51,6 +59,8 @@ export interface Adoption {
   own: Accounts;
   /** Where the source's WAL ends; null before `promoting`. */
   end: WalPosition | null;
+  /** As it was when the adoption began. The finish compares it with the present one. */
+  configuration?: SourceConfiguration;
 }
 
 /** The accounts that pgorbit maintains. A source's account is never changed. */

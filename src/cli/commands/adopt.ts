@@ -18,12 +18,20 @@ interface Options {
   abandon?: boolean;
   stopCommand?: string;
   discardUnlogged?: boolean;
+  acceptChanges?: boolean;
   acceptStandbys?: boolean;
   standby?: string[];
   stoppedAt?: string;
 }
 
-const OF_FINISH = ['stopCommand', 'discardUnlogged', 'acceptStandbys', 'standby', 'stoppedAt'];
+const OF_FINISH = [
+  'stopCommand',
+  'discardUnlogged',
+  'acceptChanges',
+  'acceptStandbys',
+  'standby',
+  'stoppedAt',
+];
 
 export const define: Define = (command) => {
   command
@@ -42,6 +50,10 @@ export const define: Define = (command) => {
       'a shell command that stops the old server (default: wait for you)',
     )
     .option('--discard-unlogged', 'finish although unlogged tables lose their rows')
+    .option(
+      '--accept-changes',
+      "finish without the later changes of the old server's settings and rules",
+    )
     .option(
       '--accept-standbys',
       'finish although Patroni could promote another node; you prevent that',
@@ -116,6 +128,7 @@ async function finish(context: Context, options: Options): Promise<void> {
     ...(stopCommand !== undefined && { stopCommand }),
     ...(stoppedAt !== undefined && { stoppedAt }),
     standbys: standby.map(parsePlace),
+    acceptChanges: options.acceptChanges === true,
     acceptStandbys: options.acceptStandbys === true,
     discardUnlogged: options.discardUnlogged === true,
   });

@@ -102,7 +102,7 @@ export async function adopt(
   survey: Survey,
   isGiven: boolean,
 ): Promise<StatusDocument> {
-  const { server, facts, manifest: generated } = requireReady(survey);
+  const { server, facts, manifest: generated, configuration } = requireReady(survey);
   const { cluster, slot } = survey.report;
   const origin = originOf(facts, slot);
   const own = drawSecrets(ADOPTED_SUPERUSER);
@@ -112,7 +112,7 @@ export async function adopt(
     agent: account,
     replication: account,
     monitor: own.monitor,
-    adoption: { phase: 'following', origin, server, own, end: null },
+    adoption: { phase: 'following', origin, server, own, end: null, configuration },
   };
   const isResumed = (await readNote(control.home, cluster)) !== null;
   const note = (): Promise<void> => writeNote(control.home, cluster, { origin, state: 'begun' });

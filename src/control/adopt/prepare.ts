@@ -12,9 +12,12 @@ import type { Cluster } from '../cluster.ts';
 import { type Control, Deadline } from '../control.ts';
 import { fetchLogins } from '../observe/access.ts';
 import { waitFor } from '../observe/wait.ts';
+import { missedChanges } from './survey/changes.ts';
 import { requireFitBuilds } from './survey/hosts.ts';
+import { readConfiguration } from './survey/survey.ts';
 
 export interface Allowances {
+  acceptChanges: boolean;
   acceptStandbys: boolean;
   discardUnlogged: boolean;
 }
@@ -50,9 +53,10 @@ async function withSession<T>(
 export async function prepareSource(
   control: Control,
   cluster: Cluster,
-  { server, origin }: Adoption,
+  adoption: Adoption,
   allowed: Allowances,
 ): Promise<void> {
+  const { server, origin } = adoption;
   const { progress } = control;
   const target = foreignTarget(server);
   const check = (): Promise<SourceAnswer> =>
@@ -65,6 +69,7 @@ export async function prepareSource(
       const obstacle = allowed.acceptStandbys ? null : patroniObstacle(origin, answer);
       if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
       await refusePrepared(sql, origin.where);
+      if (!allowed.acceptChanges) await refuseChanges(sql, cluster, adoption);
       return answer;
     });
   const catchUp = ({ position }: SourceAnswer): Promise<unknown> =>
@@ -82,6 +87,7 @@ export async function prepareSource(
     );
   progress.step(`check ${origin.where}`);
   const first = await check();
+  progress.step('check the builds and the unlogged tables');
   await requireFitBuilds(cluster, server);
   if (!allowed.discardUnlogged) refuseUnlogged(await unloggedOn(target, true), 'have contents');
   if (first.patroni === 'active')
@@ -94,6 +100,25 @@ export async function prepareSource(
     for (let i = 0; i < 2; i += 1) await sql.query('checkpoint', [], { timeoutMs: CHECKPOINT_MS });
   });
   await catchUp(await check());
+}
+
+/** WAL carries neither settings nor rules, so the cluster has those of the day of its manifest. */
+async function refuseChanges(
+  sql: SqlSession,
+  cluster: Cluster,
+  { server, origin, configuration: before }: Adoption,
+): Promise<void> {
+  if (before === undefined) return;
+  const [group] = Object.values((await cluster.document()).spec.groups);
+  const lines = missedChanges(before, await readConfiguration(server, sql, before.major), group!);
+  if (lines.length === 0) return;
+  throw new PgorbitError(
+    'unsafe',
+    `the configuration of ${origin.where} has changed since the adoption began, and the cluster lacks this:\n  ${lines.join('\n  ')}`,
+    {
+      hint: 'nothing was changed; carry it over with `pgorbit adopt URI MANIFEST`, where the manifest does not have these settings or rules itself, or add --accept-changes to finish without it',
+    },
+  );
 }
 
 async function refusePrepared(sql: SqlSession, where: string): Promise<void> {
@@ -124,6 +149,10 @@ export async function checkCopy(
         : [],
     ),
   )!;
+  if (!allowed.acceptChanges)
+    control.progress.warn(
+      "the old server does not run, so its settings and rules are not compared with the cluster's",
+    );
   if (allowed.discardUnlogged) return;
   const { agent } = await fetchLogins(control, cluster);
   const { database = 'postgres' } = (await cluster.secrets()).adoption?.server ?? {};
@@ -139,7 +168,9 @@ function refuseUnlogged(names: readonly string[], have: string): void {
   throw new PgorbitError(
     'unsafe',
     `unlogged tables and sequences arrive empty, and these ${have}: ${listed(names)}`,
-    { hint: 'run ALTER TABLE … SET LOGGED on the old server, or add --discard-unlogged' },
+    {
+      hint: 'run ALTER TABLE or ALTER SEQUENCE … SET LOGGED on the old server, or add --discard-unlogged',
+    },
   );
 }
 

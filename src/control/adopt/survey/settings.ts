@@ -99,7 +99,7 @@ const SECRET_VALUE = /password\s*=|:\/\/[^/\s@]*:[^/\s@]*@/i;
 const isSecret = (name: string, value: string): boolean =>
   SECRET_VALUE.test(value) || (SECRET_NAME.test(name) && !/^(on|off|true|false|)$/i.test(value));
 /** Commands and connection strings often contain credentials. */
-const shown = (name: string, value: string): string =>
+export const shown = (name: string, value: string): string =>
   value !== '' &&
   value !== OF_PGORBIT &&
   (/(_command|conninfo)$/.test(name) || isSecret(name, value))
@@ -145,7 +145,11 @@ function needs({ source, facts, explicit }: SettingsInput): Map<string, [string,
 }
 
 /** Why a value of the source is not carried over, or null. */
-function whyLeft(name: string, value: string, input: SettingsInput): string | null {
+function whyLeft(
+  name: string,
+  value: string,
+  input: Pick<SettingsInput, 'quorum' | 'checksClients'> & { facts: { major: number } },
+): string | null {
   const verdict = checkSetting(name, value, input.facts.major);
   if (!verdict.ok) return verdict.reason;
   if (/\p{Cc}/u.test(value)) return 'a manifest cannot have a control character in a setting';
@@ -155,6 +159,20 @@ function whyLeft(name: string, value: string, input: SettingsInput): string | nu
     refusalOf(name, value, input.quorum)?.reason ??
     LEFT.find(([names]) => names.test(name))?.[1] ??
     null
+  );
+}
+
+/** The settings of the source that some manifest could take over. They may contain secrets. */
+export function portableSettings(
+  source: SourceSettings,
+  major: number,
+  checksClients: boolean,
+): Record<string, string> {
+  const input = { facts: { major }, quorum: false, checksClients };
+  return Object.fromEntries(
+    [...source]
+      .filter(([name, { value, isSet }]) => isSet && whyLeft(name, value, input) === null)
+      .map(([name, { value }]) => [name, value]),
   );
 }
 

@@ -4,11 +4,13 @@ import { type ForeignServer, shownServer } from '../../../engine/foreign/server.
 import { candidatesOf } from '../../../engine/foreign/uri.ts';
 import type { Sql } from '../../../engine/sql.ts';
 import { requireName } from '../../../manifest/names.ts';
+import type { SourceConfiguration } from '../../../model/adoption.ts';
 import { hasCode } from '../../../system/errors.ts';
 import { isLocal } from '../../../wire/remote-tls.ts';
 import { type Manifest, type ManifestInput, parseManifest } from '../../change/manifest.ts';
 import type { Control } from '../../control.ts';
 import { type AccessPlan, planAccess } from './access.ts';
+import { configurationOf } from './changes.ts';
 import { reach, type Reached, replicationObstacle, sessionOn } from './connect.ts';
 import type { Difference, Obstacle, Remark, SourceFacts } from './facts.ts';
 import { checkHosts, needsOf } from './hosts.ts';
@@ -53,6 +55,7 @@ export interface Ready {
   server: ForeignServer;
   facts: SourceFacts;
   manifest: Manifest;
+  configuration: SourceConfiguration;
 }
 
 const adoptionSlot = (cluster: string): string => `pgorbit_adopt_${cluster.replaceAll('-', '_')}`;
@@ -135,10 +138,19 @@ async function examine(
     report.obstacles.push(...ofSource.obstacles, ...planned.obstacles, ...ofHosts.obstacles);
     report.warnings.push(...ofSource.warnings, ...ofHosts.warnings);
     Object.assign(report, { facts, differences, manifest: manifest.text });
-    return { facts, manifest };
+    return { facts, manifest, configuration: configurationOf(facts.major, settings, access) };
   } finally {
     await sql.close();
   }
+}
+
+export async function readConfiguration(
+  server: ForeignServer,
+  sql: Sql,
+  major: number,
+): Promise<SourceConfiguration> {
+  const settings = await readSettings(server, sql);
+  return configurationOf(major, settings, await readAccess(sql, settings));
 }
 
 async function readAccess(sql: Sql, settings: SourceSettings): Promise<AccessPlan> {
