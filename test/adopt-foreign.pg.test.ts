@@ -191,6 +191,7 @@ groups:
       });
       expect(report.warnings.map(({ kind }) => kind)).toEqual([
         'md5',
+        'open-to-hosts',
         'socket',
         'checksums',
         'tablespaces',

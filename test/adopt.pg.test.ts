@@ -51,6 +51,7 @@ describe.skipIf(skip)(`${name}`, () => {
       old.command('stop -m fast'),
     );
     expect(advice.join()).toContain('15/old/start.conf');
+    expect(advice.join()).toContain('a new password');
     const [admin] = targetsOf(await cluster.uri());
     expect(admin!.user).toBe('pgorbit_admin');
     expect(await queryAt(admin!, role)).toEqual(before);

@@ -15,6 +15,7 @@ export function adviceAfter(origin: Origin, notes: readonly string[]): string[] 
     `Keep ${where} from starting again, or there will be two primaries: ${disable}.`,
     `pgorbit cannot know standbys of the old server that were not connected, or what they do later: none of them may be promoted.${notes.length === 0 ? '' : ` It has found that ${notes.join('; ')}.`}`,
     `The old data in ${dataDirectory} are the way back, without the writes from now on. They still have the slot ${slot}. If you ever start that server, run there: ${dropStatement(origin)}`,
+    "Give the account of the adoption a new password: the old one stays in the agents' Raft logs on all hosts until these are compacted.",
     'Unlogged tables, if there are any, are empty.',
   ];
 }

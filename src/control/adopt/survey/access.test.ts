@@ -77,3 +77,13 @@ test.each([
 ])('`%s` admits other machines without TLS: %s', (rule, admits) =>
   expect(planAccess(linesOf(rule), []).admitsPlain).toBe(admits),
 );
+
+test.each([
+  ['host all all 10.0.0.0/8 md5', false],
+  ['hostssl replication ann all md5', false],
+  ['host all all 10.0.0.0/8 reject', true],
+  ['hostssl all all all md5', true],
+  ['host shop report all md5', true],
+])('whether `%s` restricts clients is %s', (rule, restricts) => {
+  expect(planAccess(linesOf(rule), [])).toMatchObject({ restricts });
+});

@@ -21,6 +21,8 @@ export interface AccessPlan {
   admitsPlain: boolean;
   /** Whether a rule admits clients of the Unix socket. Such rules are not carried over. */
   admitsLocal: boolean;
+  /** Whether a rule for clients rejects, asks for encryption, or names databases or roles. */
+  restricts: boolean;
   obstacles: Obstacle[];
 }
 
@@ -54,6 +56,7 @@ export function planAccess(hba: readonly Fields[], ident: readonly Fields[]): Ac
     checksClients: false,
     admitsPlain: false,
     admitsLocal: false,
+    restricts: false,
     obstacles: [],
   };
   const refuse = (kind: string, message: string, hint: string): void =>
@@ -87,6 +90,9 @@ export function planAccess(hba: readonly Fields[], ident: readonly Fields[]): Ac
       continue;
     }
     carried.push({ text });
+    plan.restricts ||=
+      match[1]!.join() !== 'replication' &&
+      (method === 'reject' || textOf(match.slice(0, 3)) !== 'host all all');
     if (method === 'reject') continue;
     if (!plan.methods.includes(method)) plan.methods.push(method);
     plan.checksClients ||= checksClient(text);

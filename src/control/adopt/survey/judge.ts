@@ -17,6 +17,8 @@ export interface Case {
   methods: readonly string[];
   /** Whether the source admits clients of its Unix socket. */
   admitsLocal: boolean;
+  /** See AccessPlan. */
+  restricts: boolean;
   hasRouter: boolean;
   /** Whether the source is on another machine, and the cluster's hosts only have loopback addresses. */
   becomesUnreachable: boolean;
@@ -195,6 +197,15 @@ const WARNINGS: readonly Row[] = [
     },
   ],
   [
+    'open-to-hosts',
+    ({ hasRouter, restricts }) =>
+      hasRouter &&
+      restricts && [
+        "the source's rules do not restrict direct connections from the cluster's hosts to a member: there, any role with a password can log in to any database, on loopback also without TLS",
+        "keep other programs on the hosts away from the members' ports, use NOLOGIN or REVOKE CONNECT, or leave out `router` in the manifest",
+      ],
+  ],
+  [
     'socket',
     ({ admitsLocal }) =>
       admitsLocal && [
@@ -254,6 +265,15 @@ const WARNINGS: readonly Row[] = [
       subscriptions.length > 0 && [
         `subscriptions continue in the new cluster after the finish: ${list(subscriptions)}`,
         'let their publishers admit the new hosts, and never start the old server with them enabled',
+      ],
+  ],
+  [
+    'cron',
+    ({ setting }) =>
+      /\bpg_cron\b/.test(setting('shared_preload_libraries')) &&
+      setting('cron.use_background_workers') !== 'on' && [
+        "pg_cron's jobs keep the address and port in cron.job, which are the old server's",
+        'set cron.use_background_workers to on in the manifest, or update nodename and nodeport there after the finish',
       ],
   ],
   [

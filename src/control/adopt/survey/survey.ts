@@ -128,6 +128,7 @@ async function examine(
       platform: `${process.platform} ${process.arch}`,
       methods: access.methods,
       admitsLocal: access.admitsLocal,
+      restricts: access.restricts,
       hasRouter: group.router != null,
       becomesUnreachable:
         !isLocal(server.host) &&
