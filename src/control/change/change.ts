@@ -198,19 +198,19 @@ async function change(
   const { home, progress, signal } = control;
   const locked = <T>(work: () => Promise<T>): Promise<T> =>
     withLock(home, name, options.command, work);
+  const again = options.command === 'adopt' ? 'pgorbit adopt URI' : 'pgorbit up';
   let cluster: Cluster | undefined;
   try {
     const begun = await locked(async () => {
       const { plan, request } = await check();
       if (signal.aborted) throw new Interrupted();
-      progress.background = 'Nothing is undone; run `pgorbit up` again to continue.';
+      progress.background = `Nothing is undone; run \`${again}\` again to continue.`;
       await prepareHere(control, plan, options);
       const deadline = new Deadline(control, options.timeoutMs ?? DEFAULT_TIMEOUT_MS);
       cluster = await Cluster.open(control, name);
       progress.step('apply');
       const accepted = await handOver(control, cluster, plan.manifest, request, options);
-      progress.background =
-        'The agents complete the change: `pgorbit status` shows how far they are, and `pgorbit up` waits for them again.';
+      progress.background = `The agents complete the change: \`pgorbit status\` shows how far they are, and \`${again}\` waits for them again.`;
       const drains = plan.before !== null && removesDatanodes(plan.before, accepted.spec);
       await record(
         control,
