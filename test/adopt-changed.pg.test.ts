@@ -16,9 +16,13 @@ describe.skipIf(skip)(`${name}`, { timeout: 600_000 }, () => {
     const old = await DebianServer.create(cluster);
     const manifest = await adoptedManifest(cluster);
     await old.query("create role report login password 'r'");
+    const prepend = async (line: string): Promise<void> =>
+      writeFile(old.rulesFile, `${line}\n${await readFile(old.rulesFile, 'utf8')}`);
+    // pgorbit's own accounts refuse a server that asks for no password.
+    await prepend('local all all trust\nhost all,replication all 127.0.0.1/32 trust');
     await cluster.must('adopt', old.uri, manifest);
     const rule = 'host all report 0.0.0.0/0 reject';
-    await writeFile(old.rulesFile, `${rule}\n${await readFile(old.rulesFile, 'utf8')}`);
+    await prepend(rule);
     await old.query("alter system set work_mem = '7MB'");
     await old.control('reload');
     await expect.poll(() => old.query('show work_mem'), WAIT).toEqual([{ work_mem: '7MB' }]);

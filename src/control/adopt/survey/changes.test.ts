@@ -49,8 +49,11 @@ test.each<[Partial<typeof FIRST>, string[]]>([
 
 test("what stays behind, and the user's own values, are no changes", () => {
   const left = { port: '1', cluster_name: 'b', archive_command: 'cp', primary_conninfo: 'host=a' };
-  const recovery = { recovery_target: '', recovery_target_timeline: 'latest' };
-  const set = { ...FIRST.set, ...left, ...recovery };
+  // These differ between the nodes of Patroni.
+  const ofNode = `listen_addresses data_directory config_file hba_file ident_file primary_slot_name
+    synchronous_standby_names recovery_target recovery_target_lsn recovery_target_name
+    recovery_target_time recovery_target_xid recovery_target_timeline`.split(/\s+/);
+  const set = { ...FIRST.set, ...left, ...Object.fromEntries(ofNode.map((name) => [name, ''])) };
   expect(missed({ set, hba: ['local all all peer', APP, OPS] })).toEqual([]);
   expect(missed({}, { ...first.group, settings: { work_mem: '1GB' }, hba: [] })).toEqual([]);
 });

@@ -204,3 +204,9 @@ test("a build needs what the data and the manifest use, not the source's configu
     'pam',
   ]);
 });
+
+test('carries the authority of the clients over if a rule asks for a certificate', () => {
+  const hba = 'hostssl all app all scram-sha-256 clientcert=verify-full';
+  const { group } = plan({ ssl_ca_file: '/etc/a.pem' }, { hba });
+  expect(group.settings['ssl_ca_file']).toBe('/etc/a.pem');
+});
