@@ -417,7 +417,10 @@ export class HostMembers {
       ca: trusted,
       remote: remoteTlsOf(kind, trusted),
       server:
-        group.usesCitus || trustsRouters(group) || hasTlsRule(group) || needsCertificate(address, major)
+        group.usesCitus ||
+        trustsRouters(group) ||
+        hasTlsRule(group) ||
+        needsCertificate(address, major)
           ? serverCertificate()
           : null,
       required: group.requireTls && kind !== 'off' && !isLocal(address),

@@ -97,4 +97,5 @@ function isGood(cert: string, address: string, signer: string, now: number): boo
 }
 
 /** Whether the group has a use for a certificate on loopback addresses, too. */
-export const wantsCertificate = (group: GroupSpec): boolean => group.router != null || hasTlsRule(group);
+export const wantsCertificate = (group: GroupSpec): boolean =>
+  group.router != null || hasTlsRule(group);
