@@ -66,7 +66,7 @@ function switched({ groups, status }: MajorOutcome, isRollback: boolean): string
   const kept = keptIn(status);
   const next = isRollback
     ? '`pgorbit upgrade --discard` deletes them.'
-    : '`pgorbit upgrade --rollback` returns to them, and `pgorbit upgrade --discard` deletes them.';
+    : '`pgorbit upgrade --rollback` returns to those from before this upgrade, and `pgorbit upgrade --discard` deletes them all.';
   return groups.length === 0
     ? `Nothing more to do: cluster ${status.cluster} runs ${runs}.\n`
     : `Cluster ${status.cluster} now runs ${runs}.\n${kept.length === 0 ? '' : `\nThese data are kept:\n\n${kept.join('')}\n${next}\n`}`;

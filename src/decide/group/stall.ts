@@ -7,6 +7,7 @@ import { candidates, isStopped, problemOf, type Context } from './context.ts';
 import { finish } from './finish.ts';
 import { HEARD_MS, startPromotion } from './promotion.ts';
 import { acknowledgementsOf } from './quorum.ts';
+import { awaitsFirstReplica } from './upgrade-followers.ts';
 import { arePromisesAFence, voterSets } from './witnesses.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
@@ -58,6 +59,7 @@ function withoutVotersMs(context: Context, primary: string): number | null {
   const { voters, voterChange, term } = context.record;
   const own = context.report(primary);
   if (own?.inRecovery !== false || own.goalTerm !== term) return null;
+  if (awaitsFirstReplica(context.record)) return null;
   const others = (voterChange?.to ?? voters).filter((name) => name !== primary);
   const confirming = others.filter((name) => {
     const report = context.report(name);

@@ -27,6 +27,14 @@ export function followersAtSwitch({ record }: Context, primary: string): Followe
 const isPending = ({ upgraded }: GroupRecord, { name, incarnation }: MemberRecord): boolean =>
   upgraded?.pending?.[name] === incarnation;
 
+/** Whether commits wait as planned, because only the primary has the upgraded data so far. */
+export function awaitsFirstReplica(record: GroupRecord): boolean {
+  const replicas = Object.values(record.members).filter(
+    ({ name, role }) => role === 'replica' && name !== record.primary,
+  );
+  return replicas.length > 0 && replicas.every((member) => isPending(record, member));
+}
+
 /** The part of a member's orders with which it can reuse its old files. */
 export function upgradeToFollow(
   record: GroupRecord,

@@ -128,6 +128,16 @@ describe('a major upgrade', () => {
     });
   });
 
+  it('does not call the wait for the first replica a stall', () => {
+    const scene = upgraded();
+    for (const name of ['n2', 'n3']) scene.report(name, { ...down(true), goalTerm: 2 });
+    scene.decide();
+    for (const ms of [6_000, 20_000]) {
+      expect(scene.decide(ms).primary).toBe('n1');
+      expect(scene.events).toEqual([]);
+    }
+  });
+
   it('does not stop the primary while a voter is absent', () => {
     const scene = asked();
     scene.report('n2', { streamingFrom: null }).report('n1', { reached: 'checkpoint' });
