@@ -55,9 +55,21 @@ describe('the command line', () => {
     'site switchover',
     'site promote',
     'site detach',
+    'engine ls',
+    'engine install',
     ...['create', 'ls', 'uri', 'reset', 'rm'].map((sub) => `branch ${sub}`),
   ];
-  const parents = new Set(['add', 'volume', 'wal', 'host', 'rotate', 'standby', 'site', 'branch']);
+  const parents = new Set([
+    'add',
+    'volume',
+    'wal',
+    'host',
+    'rotate',
+    'standby',
+    'site',
+    'branch',
+    'engine',
+  ]);
   const single = COMMANDS.map(({ name }) => name).filter((name) => !parents.has(name));
 
   it.each([...single, ...nested])('has help with an example for %s', async (name) => {

@@ -21,7 +21,7 @@ interface Shelved {
 }
 
 const shelve = task(
-  'unlogged.shelve',
+  'shelve-unlogged',
   async ({ dataDir }: { dataDir: string }): Promise<Shelved | null> => {
     if ((await readControlFile(dataDir)).state !== 'shut down') return null;
     const files = filesBeyondWal(dataDir, Number(await majorOf(dataDir)), false);
@@ -34,7 +34,7 @@ const shelve = task(
 );
 
 const putBack = task(
-  'unlogged.put-back',
+  'put-back-unlogged',
   async ({ dataDir, files, lsn }: Shelved): Promise<null> => {
     for (const [index, file] of files.entries())
       await rename(join(dataDir, SHELF, String(index)), join(dataDir, file));

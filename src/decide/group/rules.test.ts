@@ -687,6 +687,14 @@ const TESTS: Record<string, () => void> = {
     scene.engine = { ...scene.engine, version: 18 };
     expect(scene.decide().engine).toBeUndefined();
   },
+  'follow-upgrade': () => {
+    const scene = new Scene();
+    const old = { systemIdentifier: '1', timeline: 1, lsn: '0/1' };
+    const former = { systemIdentifier: '1', engine: scene.engine, timeline: 1 };
+    const upgraded = { number: 1, old, former, newEnd: '0/2' };
+    scene.record!.upgraded = { ...upgraded, pending: { n2: 1 } };
+    expect(scene.decide().upgraded).toEqual(upgraded);
+  },
   'upgrade-finished': () => {
     const scene = new Scene();
     const old = { systemIdentifier: '1', timeline: 1, lsn: '0/1' };
