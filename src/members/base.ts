@@ -94,6 +94,8 @@ export interface Orders {
   upgrade?: UpgradeToFollow | undefined;
   /** Present while this member carries out a restore in place. `home` is PGORBIT_HOME. */
   restore?: { wanted: Restore; home: string; isPrimary?: boolean };
+  /** Present while clients wait for the first replica after a major upgrade. */
+  awaitsReplica?: true;
   /** The number of a major upgrade whose statistics and extensions are not up to date yet. */
   unfinishedUpgrade?: number;
   /** Present during the rollback of a major upgrade. */

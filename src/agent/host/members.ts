@@ -11,7 +11,7 @@ import { isIP } from 'node:net';
 import { dirname } from 'node:path';
 import type { Engine } from '../../engine/find.ts';
 import { engineOf, purposeOf } from '../../model/upgrade.ts';
-import { upgradeToFollow } from '../../decide/group/upgrade-followers.ts';
+import { commitsAwaitReplica, upgradeToFollow } from '../../decide/group/upgrade-followers.ts';
 import { HostEngines } from './engines.ts';
 import {
   hasTlsRule,
@@ -310,6 +310,7 @@ export class HostMembers {
         },
       }),
       ...(record.upgraded?.unfinished && { unfinishedUpgrade: record.upgraded.number }),
+      ...(commitsAwaitReplica(record) && { awaitsReplica: true }),
       ...(record.restore &&
         purposeOf(record.restore.source) === 'rollback' && { isRollingBack: true }),
       ...(stopped && { isClusterStopped: true }),

@@ -35,6 +35,13 @@ export function awaitsFirstReplica(record: GroupRecord): boolean {
   return replicas.length > 0 && replicas.every((member) => isPending(record, member));
 }
 
+/** Whether clients wait for that replica, so that other work on the new system has to wait too. */
+export const commitsAwaitReplica = (record: GroupRecord): boolean =>
+  record.voters.length > 1 &&
+  awaitsFirstReplica(record) &&
+  (record.upgraded?.loggersWait === true ||
+    record.voters.every((name) => record.members[name]?.role !== 'logger'));
+
 /** The part of a member's orders with which it can reuse its old files. */
 export function upgradeToFollow(
   record: GroupRecord,

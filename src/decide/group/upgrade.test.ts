@@ -3,6 +3,7 @@ import { upgradeReason } from '../../agent/status/restore.ts';
 import type { RestoreAction, RestoreReport } from '../../model/restore.ts';
 import { topologyOf, type GroupTopology } from '../../topology/topology.ts';
 import { down, Scene } from './testing/build.ts';
+import { commitsAwaitReplica } from './upgrade-followers.ts';
 
 const NEW = { kind: 'postgres', version: 18, bin: '/new' } as const;
 const UPGRADE: RestoreAction = { do: 'upgrade', engine: NEW };
@@ -131,7 +132,8 @@ describe('a major upgrade', () => {
   it('does not call the wait for the first replica a stall', () => {
     const scene = upgraded();
     for (const name of ['n2', 'n3']) scene.report(name, { ...down(true), goalTerm: 2 });
-    scene.decide();
+    expect(commitsAwaitReplica(scene.decide())).toBe(true);
+    expect(commitsAwaitReplica(new Scene().record!)).toBe(false);
     for (const ms of [6_000, 20_000]) {
       expect(scene.decide(ms).primary).toBe('n1');
       expect(scene.events).toEqual([]);

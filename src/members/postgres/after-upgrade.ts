@@ -45,6 +45,8 @@ export class Finisher {
     const number = orders.goal.kind === 'primary' ? orders.unfinishedUpgrade : undefined;
     if (this.#run?.report.number !== number) this.stop();
     if (number === undefined || this.#run !== null || observation?.inRecovery !== false) return;
+    // That replica would have to copy and replay the WAL of this work first.
+    if (orders.awaitsReplica === true) return;
     this.#run = { report: { number, doing: 'begin' }, aborter: new AbortController() };
     this.#keepTrying(this.#run).catch(() => undefined); // It fails only when it is stopped.
   }
