@@ -171,7 +171,7 @@ async function expectSound(server: TestPostgres, expected: string[]): Promise<vo
 
 const suite = needingBuilds('a standby that reuses its files after pg_upgrade', 15, 18);
 
-describe.skipIf(suite.skip)(suite.name, () => {
+describe.skipIf(suite.skip)(`${suite.name}`, () => {
   test('refuses without proof, and otherwise gets the data of the busy primary', async () => {
     const upgraded = await upgrade(true);
     const { primary, standby, oldDataDir, behind, keptFile, reuse } = upgraded;
