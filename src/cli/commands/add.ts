@@ -89,9 +89,9 @@ function kind(parent: Command, role: Exclude<Role, 'primary'>, summary: string):
     const { from, group = from } = options;
     if (from !== undefined && from !== group)
       throw new PgorbitError('usage', `--from names group ${from}, and --group names ${group}`);
-    const { name, host, port, volume, source, rate } = options;
+    const { name, host, port, volume, source, rate, willReindex } = options;
     const member = { role, group, name, host, port, path, volume, source, rate };
-    const { added, changes, status } = await addMember(context, member, options.willReindex);
+    const { added, changes, status } = await addMember(context, { ...member, willReindex });
     context.out.text(`${added.join()} is part of the cluster.\n`);
     context.out.document({ added, changes, status });
   });

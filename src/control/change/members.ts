@@ -9,8 +9,7 @@ import { editManifest } from './change.ts';
 /** Adds a member, and returns when it is healthy. */
 export const addMember = (
   control: Control,
-  member: NewMember,
-  willReindex?: boolean,
+  { willReindex, ...member }: NewMember & { willReindex?: boolean | undefined },
 ): Promise<Outcome> =>
   editManifest(
     control,
