@@ -114,7 +114,7 @@ function judge(
 async function measure({ say }: BenchContext, { group, fs, gb }: Case): Promise<Row[]> {
   const [oldBin, newBin] = [buildOf(VERSION), buildOf(NEW)];
   // On local storage: the primary, its twin, the replica, and the replica of the bare commands.
-  const size = Math.ceil(gb * (fs === null ? 5 : 1.2) + 5) * GB;
+  const size = Math.ceil(gb * (fs === null ? 5 : 2.5) + 5) * GB;
   if ((await freeBytes(tmpdir())) < size + SPARE) {
     say(`skipped: ${group} with ${gb} GB needs ${(size + SPARE) / GB} GB of disk`);
     return [];
