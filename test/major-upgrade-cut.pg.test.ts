@@ -16,8 +16,8 @@ const LONG = { timeout: 900_000 };
 
 /** What the command has printed at each step. */
 const MOMENTS = {
-  'the preparation': /preparing an upgrade/,
-  'the checkpoint': /run a checkpoint/,
+  'the preparation': /create a database system|pg_upgrade --check/,
+  'the copy': /copy the data|let the copy catch up|wait for the switch/,
   'the stop': /stop the primary/,
   pg_upgrade: /stop the primary/,
   'the switch': /ends at .* the group continues on PostgreSQL 18/,
