@@ -4,6 +4,7 @@
  */
 import { availableParallelism } from 'node:os';
 import { DatabaseError } from 'pg';
+import { KEEPS_STATISTICS } from '../model/versions.ts';
 import { eachOf } from '../system/each-of.ts';
 import { sleep } from '../system/lifecycle.ts';
 import { asOwn, MARK_AS_OWN } from './own-transaction.ts';
@@ -27,8 +28,6 @@ export interface LeftUndone extends Statement {
   why: string;
 }
 
-/** From this version on, pg_upgrade carries over the statistics of columns. */
-const KEEPS_STATISTICS = 18;
 /** The statistics targets of `vacuumdb --analyze-in-stages` before its last stage. */
 const QUICK_TARGETS = [1, 10];
 const MOST_SESSIONS = 4;

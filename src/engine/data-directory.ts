@@ -23,7 +23,8 @@ import { CONFIG_FILE, stripAutoConf, writeConfig } from './config.ts';
 import { controlFile, readControlFile, type ControlData } from './control.ts';
 import { renderIdent } from './hba.ts';
 import { cleanForeignCopy } from './foreign/clean.ts';
-import { foreignTarget, type ForeignServer } from './foreign/server.ts';
+import { foreignTarget } from './foreign/server.ts';
+import type { SourceServer } from '../model/adoption.ts';
 import { initdb, type InitdbOptions } from './initdb.ts';
 import { readLeftWal, type LeftWal, type Successor } from './left-wal.ts';
 import { readPidFile, type PidFile } from './pidfile.ts';
@@ -174,7 +175,7 @@ const makeSystem = task('initdb', async (options: InitdbOptions) => {
 
 interface CopyOptions extends Omit<BaseBackupOptions, 'signal' | 'onProgress'> {
   /** Present if pgorbit has not created the source. The copy then loses its configuration. */
-  foreign?: ForeignServer | undefined;
+  foreign?: SourceServer | undefined;
 }
 
 const copy = task('base-backup', ({ foreign, ...options }: CopyOptions, { signal, progress }) =>

@@ -8,15 +8,22 @@ export interface SourceServer {
   host: string;
   port: number;
   user: string;
+  /** Empty if none was given. */
   password: string;
+  /** A database that the account can connect to. */
   database: string;
-  /** libpq's `sslmode`, and certificates and a key as PEM. Null: no encryption. */
-  tls: {
-    mode: 'require' | 'verify-ca' | 'verify-full';
-    ca?: string;
-    cert?: string;
-    key?: string;
-  } | null;
+  /** Null: connections are not encrypted. */
+  tls: SourceTls | null;
+}
+
+export interface SourceTls {
+  /** libpq's `sslmode`. */
+  mode: 'require' | 'verify-ca' | 'verify-full';
+  /** The authorities as PEM. Without them, a mode that verifies uses those of the system. */
+  ca?: string;
+  /** A client certificate and its key, as PEM. */
+  cert?: string;
+  key?: string;
 }
 
 /** What is known about the source without asking it. None of it is secret. */

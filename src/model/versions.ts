@@ -10,3 +10,6 @@ export const SUPPORTED = `${OLDEST} to ${NEWEST}`;
 
 /** The first version with incremental backups. */
 export const INCREMENTAL_SINCE = 17;
+
+/** The first version whose pg_upgrade carries over the statistics of columns. */
+export const KEEPS_STATISTICS = 18;

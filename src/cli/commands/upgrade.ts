@@ -3,6 +3,7 @@ import { NEWEST, OLDEST, SUPPORTED } from '../../model/versions.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Define } from '../command.ts';
 import type { MajorUse } from '../major-upgrade.ts';
+import { parseCount } from '../quantities.ts';
 
 export const define: Define = (command) => {
   command
@@ -43,10 +44,7 @@ function asMajor(text: string): number {
   });
 }
 
-function asJobs(text: string): number {
-  if (/^[1-9]\d*$/.test(text) && Number(text) <= 256) return Number(text);
-  throw new PgorbitError('usage', `${JSON.stringify(text)} is not a number from 1 to 256`);
-}
+const asJobs = (text: string): number => parseCount(text, '--jobs', 1, 256);
 
 function checkUse(wanted: string | undefined, options: MajorUse): void {
   const { major, rollback, discard, bin, rehearse, jobs, acceptLoss, group } = options;

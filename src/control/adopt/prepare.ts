@@ -8,6 +8,7 @@ import { SqlSession, type SqlTarget } from '../../engine/sql.ts';
 import type { Adoption, SourceAnswer } from '../../model/adoption.ts';
 import type { MemberStatus, StatusDocument } from '../../model/api.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
+import { firstOf } from '../../system/first-of.ts';
 import type { Cluster } from '../cluster.ts';
 import { type Control, Deadline } from '../control.ts';
 import { fetchLogins } from '../observe/access.ts';
@@ -26,9 +27,7 @@ const CATCH_UP_MS = 60_000;
 const CHECKPOINT_MS = 3_600_000;
 const NAMED_AT_MOST = 10;
 
-const listed = (names: readonly string[]): string =>
-  names.slice(0, NAMED_AT_MOST).join(', ') +
-  (names.length > NAMED_AT_MOST ? ` and ${names.length - NAMED_AT_MOST} more` : '');
+const listed = (names: readonly string[]): string => firstOf(names, NAMED_AT_MOST);
 
 async function withSession<T>(
   target: SqlTarget,

@@ -8,6 +8,7 @@ import type {
   Needs,
 } from '../../model/build.ts';
 import { PgorbitError } from '../../system/errors.ts';
+import { firstOf } from '../../system/first-of.ts';
 import { INSTALLABLE } from './packages.ts';
 
 export interface JudgeOptions {
@@ -60,8 +61,7 @@ function grouped<T>(items: readonly T[], key: (item: T) => string): [T, ...T[]][
   return [...groups.values()];
 }
 
-const some = (names: readonly string[], count = names.length): string =>
-  names.slice(0, 3).join(', ') + (count > 3 ? ` and ${count - 3} more` : '');
+const some = (names: readonly string[], count = names.length): string => firstOf(names, 3, count);
 
 function databasesOf(users: readonly { database: string }[]): string {
   const names = [...new Set(users.map(({ database }) => database))];

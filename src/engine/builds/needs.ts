@@ -17,7 +17,12 @@ const LIBRARY_SETTINGS = [
   'archive_library',
 ];
 const COMPRESSION_SETTINGS = ['default_toast_compression', 'wal_compression'];
-const METHODS: Readonly<Record<string, BuildFeature>> = { ldap: 'ldap', gss: 'gssapi', pam: 'pam' };
+/** The methods of pg_hba.conf that only some builds have. */
+export const METHODS: Readonly<Record<string, BuildFeature>> = {
+  ldap: 'ldap',
+  gss: 'gssapi',
+  pam: 'pam',
+};
 
 /** The names of the columns for locales differ between the major versions. */
 const DATABASES = `

@@ -6,7 +6,7 @@ import { readFile, stat } from 'node:fs/promises';
 import { homedir, userInfo } from 'node:os';
 import { join, resolve } from 'node:path';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
-import type { ForeignServer, ForeignTls } from './server.ts';
+import type { SourceServer, SourceTls } from '../../model/adoption.ts';
 
 const FORM = 'write it like postgresql://USER@HOST:5432/DATABASE, with special characters as %XX';
 const wrong = (what: string, hint = FORM): PgorbitError =>
@@ -90,7 +90,7 @@ function uriPairs(rest: string): [string, string][] {
 }
 
 /** The password of the first line that matches, or an empty one. Pure. */
-export function passwordIn(file: string, server: Omit<ForeignServer, 'password' | 'tls'>): string {
+export function passwordIn(file: string, server: Omit<SourceServer, 'password' | 'tls'>): string {
   const { host, port, database, user } = server;
   const wanted = [SOCKET_FOLDERS.includes(host) ? 'localhost' : host, `${port}`, database, user];
   const plain = (field: string): string => field.replaceAll(/\\(.)/g, '$1');
@@ -116,7 +116,7 @@ export interface Surroundings {
  * Returns the connections to try: a list for each host, because `sslmode=prefer` and `allow` try
  * with and without TLS. Throws `usage`.
  */
-export async function candidatesOf(text: string, around: Surroundings): Promise<ForeignServer[][]> {
+export async function candidatesOf(text: string, around: Surroundings): Promise<SourceServer[][]> {
   const given: Parameters = {
     ...Object.fromEntries(Object.entries(VARIABLES).map(([name, key]) => [name, around.env[key]])),
     ...parseConnectionString(text),
@@ -168,11 +168,7 @@ async function readPasswords(file: string, { warn }: Surroundings): Promise<stri
 }
 
 /** The kinds of connection that `sslmode` allows, in the order in which they are tried. */
-async function waysOf(
-  given: Parameters,
-  home: string,
-  cwd: string,
-): Promise<(ForeignTls | null)[]> {
+async function waysOf(given: Parameters, home: string, cwd: string): Promise<(SourceTls | null)[]> {
   const bySystem = given.sslrootcert === 'system';
   const mode = given.sslmode || (bySystem ? 'verify-full' : 'prefer');
   if (!/^(disable|allow|prefer|require|verify-ca|verify-full)$/.test(mode))
@@ -203,7 +199,7 @@ async function waysOf(
       `has sslmode=${mode}, but no authority to verify the server with`,
       'add sslrootcert=FILE, or sslrootcert=system',
     );
-  const tls: ForeignTls = {
+  const tls: SourceTls = {
     // With a file of authorities, libpq verifies the certificate in every mode.
     mode: mode === 'verify-full' ? mode : ca === undefined ? 'require' : 'verify-ca',
     ...(ca !== undefined && { ca }),

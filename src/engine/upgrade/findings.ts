@@ -1,6 +1,8 @@
 /** Judges the survey of a primary: what prevents an upgrade, and what a person should know. Pure. */
 import type { UpgradeNote } from '../../model/upgrade.ts';
+import { KEEPS_STATISTICS } from '../../model/versions.ts';
 import { PgorbitError, type ErrorCode } from '../../system/errors.ts';
+import { firstOf } from '../../system/first-of.ts';
 import { CARRIES_LOGICAL, type Slot, type Survey } from './survey.ts';
 
 export interface Obstacle {
@@ -25,17 +27,15 @@ export interface Circumstances {
 const MB = 2 ** 20;
 /** For the new system's catalogs and WAL, and for the server that still runs. */
 const SPARE = 256 * MB;
-/** The first version whose pg_upgrade keeps the planner's statistics. */
-const KEEPS_STATISTICS = 18;
 const SHOWN = 10;
 
 const mb = (bytes: number): string => `${Math.ceil(bytes / MB)} MB`;
 const sum = (numbers: number[]): number => numbers.reduce((a, b) => a + b, 0);
 const named = (things: readonly (string | { name: string })[]): string =>
-  things
-    .slice(0, SHOWN)
-    .map((one) => (typeof one === 'string' ? one : one.name))
-    .join(', ') + (things.length > SHOWN ? ` and ${things.length - SHOWN} more` : '');
+  firstOf(
+    things.map((one) => (typeof one === 'string' ? one : one.name)),
+    SHOWN,
+  );
 const isLogical = ({ database }: Slot): boolean => database !== null;
 
 /** @returns the sentence with the names, unless there are none */

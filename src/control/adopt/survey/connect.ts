@@ -1,8 +1,9 @@
 /** Finds the server that a connection string means, and explains why it refuses pgorbit. */
-import { foreignTarget, type ForeignServer, shownServer } from '../../../engine/foreign/server.ts';
+import { foreignTarget, shownServer } from '../../../engine/foreign/server.ts';
+import type { SourceServer } from '../../../model/adoption.ts';
 import { hbaAddress } from '../../../engine/hba.ts';
 import { quoteIdent } from '../../../engine/quote.ts';
-import { SqlSession } from '../../../engine/sql.ts';
+import { SqlSession, TOO_MANY_CONNECTIONS } from '../../../engine/sql.ts';
 import { OLDEST } from '../../../model/versions.ts';
 import { errnoOf } from '../../../system/errors.ts';
 import { UpstreamError } from '../../../wire/client.ts';
@@ -11,10 +12,9 @@ import { ReplicationClient } from '../../../wire/replication-client.ts';
 import type { Obstacle } from './facts.ts';
 
 const CONNECT_MS = 10_000;
-const TOO_MANY_CONNECTIONS = '53300';
 
 /** A session that cannot write. */
-export const sessionOn = (server: ForeignServer, database = server.database): SqlSession =>
+export const sessionOn = (server: SourceServer, database = server.database): SqlSession =>
   new SqlSession({
     ...foreignTarget({ ...server, database }),
     connectTimeoutMs: CONNECT_MS,
@@ -22,11 +22,11 @@ export const sessionOn = (server: ForeignServer, database = server.database): Sq
   });
 
 /** A session without settings of its own, which would hide those of the server. */
-export const plainSessionOn = (server: ForeignServer): SqlSession =>
+export const plainSessionOn = (server: SourceServer): SqlSession =>
   new SqlSession({ ...foreignTarget(server), connectTimeoutMs: CONNECT_MS, plain: true });
 
 export interface Reached {
-  server: ForeignServer;
+  server: SourceServer;
   major: number;
   version: string;
   isStandby: boolean;
@@ -37,7 +37,7 @@ export interface Reached {
 const GREETING = `select pg_catalog.current_setting('server_version') as version,
   pg_catalog.pg_is_in_recovery() as standby, pg_catalog.current_setting('is_superuser') as superuser`;
 
-async function greet(server: ForeignServer): Promise<Reached> {
+async function greet(server: SourceServer): Promise<Reached> {
   const sql = plainSessionOn(server);
   try {
     const [row] = await sql.query<{ version: string; standby: boolean; superuser: string }>(
@@ -64,7 +64,7 @@ async function inPostgres(reached: Reached): Promise<Reached> {
 }
 
 /** Explains a failed login. Pure. */
-function loginObstacle(server: ForeignServer, error: unknown): Obstacle {
+function loginObstacle(server: SourceServer, error: unknown): Obstacle {
   const said = error instanceof Error ? error.message || (errnoOf(error) ?? '') : String(error);
   const state = errnoOf(error) ?? '';
   const where = shownServer(server);
@@ -99,7 +99,7 @@ function loginObstacle(server: ForeignServer, error: unknown): Obstacle {
  * Connects to the first host that is a primary, or else to a standby.
  * @param hosts the result of candidatesOf()
  */
-export async function reach(hosts: readonly ForeignServer[][]): Promise<Reached | Obstacle[]> {
+export async function reach(hosts: readonly SourceServer[][]): Promise<Reached | Obstacle[]> {
   let standby: Reached | null = null;
   const obstacles: Obstacle[] = [];
   for (const ways of hosts) {

@@ -8,7 +8,7 @@ import { describeBuild } from '../../../engine/builds/describe.ts';
 import { judgeBuild } from '../../../engine/builds/judge.ts';
 import { questionOf, readNeeds } from '../../../engine/builds/needs.ts';
 import { findEngine } from '../../../engine/find.ts';
-import type { ForeignServer } from '../../../engine/foreign/server.ts';
+import type { SourceServer } from '../../../model/adoption.ts';
 import type { Needs } from '../../../model/build.ts';
 import type { ClusterSpec, GroupSpec } from '../../../model/spec.ts';
 import { exists } from '../../../system/durable.ts';
@@ -93,11 +93,11 @@ async function checkFiles({ settings }: GroupSpec): Promise<Obstacle[]> {
   return found;
 }
 
-export const needsOf = async (server: ForeignServer, group: GroupSpec): Promise<Needs> =>
+export const needsOf = async (server: SourceServer, group: GroupSpec): Promise<Needs> =>
   needsUnder(await readNeeds((database) => sessionOn(server, database), server.database), group);
 
 /** Asks the hosts of a cluster that follows `server`, on all machines. Throws `build-unfit`. */
-export async function requireFitBuilds(cluster: Cluster, server: ForeignServer): Promise<void> {
+export async function requireFitBuilds(cluster: Cluster, server: SourceServer): Promise<void> {
   const { engine, groups } = (await cluster.document()).spec;
   for (const group of Object.values(groups)) {
     const hosts = Object.values(group.members).flatMap(({ role, host }) =>

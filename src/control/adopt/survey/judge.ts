@@ -2,6 +2,7 @@
 import { ADOPTED_SUPERUSER } from '../../../engine/accounts.ts';
 import { NEWEST, OLDEST, SUPPORTED } from '../../../model/versions.ts';
 import type { ErrorCode } from '../../../system/errors.ts';
+import { firstOf } from '../../../system/first-of.ts';
 import { shellWord } from '../../../system/shell-word.ts';
 import type { Obstacle, Remark, SourceFacts } from './facts.ts';
 import type { SourceSettings } from './settings.ts';
@@ -33,8 +34,7 @@ const OWN_ROLES = new Set([
 const BLOCK_BYTES = 8192;
 const NAMED_AT_MOST = 20;
 
-const list = (names: readonly string[], most = NAMED_AT_MOST): string =>
-  names.slice(0, most).join(', ') + (names.length > most ? ` and ${names.length - most} more` : '');
+const list = (names: readonly string[], most = NAMED_AT_MOST): string => firstOf(names, most);
 
 /** What can be told without any privilege. */
 export function firstObstacles(source: {

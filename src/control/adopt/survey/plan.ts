@@ -1,7 +1,7 @@
 /** Joins a topology with the settings and rules of the source to the manifest of a move. Pure. */
-import { librariesIn } from '../../../engine/builds/needs.ts';
+import { librariesIn, METHODS } from '../../../engine/builds/needs.ts';
 import { writtenAt } from '../../../manifest/edit.ts';
-import type { BuildFeature, Need, Needs } from '../../../model/build.ts';
+import type { Need, Needs } from '../../../model/build.ts';
 import type { GroupSpec } from '../../../model/spec.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import { type Manifest, parseManifest } from '../../change/manifest.ts';
@@ -80,8 +80,6 @@ export function planManifest({ base, cluster, facts, settings, access }: PlanInp
     });
   return { manifest, differences: planned.differences, obstacles };
 }
-
-const METHODS: Readonly<Record<string, BuildFeature>> = { ldap: 'ldap', gss: 'gssapi', pam: 'pam' };
 
 /** What the new cluster needs of its builds: the manifest replaces the source's configuration. */
 export function needsUnder(needs: Needs, { settings, hba = [] }: GroupSpec): Needs {

@@ -1,5 +1,6 @@
 /** Reads the facts, the settings and the rules of the source. Changes nothing there. */
-import { type ForeignServer, shownServer } from '../../../engine/foreign/server.ts';
+import { shownServer } from '../../../engine/foreign/server.ts';
+import type { SourceServer } from '../../../model/adoption.ts';
 import type { Sql } from '../../../engine/sql.ts';
 import { plainSessionOn, type Reached, sessionOn } from './connect.ts';
 import type { SourceFacts } from './facts.ts';
@@ -23,7 +24,7 @@ export const filesOf = (sql: Sql): RemoteFiles => ({
     ),
 });
 
-export async function readSettings(server: ForeignServer, sql: Sql): Promise<SourceSettings> {
+export async function readSettings(server: SourceServer, sql: Sql): Promise<SourceSettings> {
   const plain = plainSessionOn(server);
   try {
     // No operator is used, and each name has its schema, because search_path is the server's.

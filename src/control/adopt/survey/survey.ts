@@ -1,10 +1,10 @@
 /** Looks at a server before it is adopted. Changes nothing, neither there nor here. */
 import { refuseAll } from '../../../agent/checks/machine.ts';
-import { type ForeignServer, shownServer } from '../../../engine/foreign/server.ts';
+import { shownServer } from '../../../engine/foreign/server.ts';
 import { candidatesOf } from '../../../engine/foreign/uri.ts';
 import type { Sql } from '../../../engine/sql.ts';
 import { requireName } from '../../../manifest/names.ts';
-import type { SourceConfiguration } from '../../../model/adoption.ts';
+import type { SourceConfiguration, SourceServer } from '../../../model/adoption.ts';
 import { hasCode } from '../../../system/errors.ts';
 import { isLocal } from '../../../wire/remote-tls.ts';
 import { type Manifest, type ManifestInput, parseManifest } from '../../change/manifest.ts';
@@ -52,7 +52,7 @@ export interface Survey {
 
 /** What a move needs. `server` has the password. */
 export interface Ready {
-  server: ForeignServer;
+  server: SourceServer;
   facts: SourceFacts;
   manifest: Manifest;
   configuration: SourceConfiguration;
@@ -146,7 +146,7 @@ async function examine(
 }
 
 export async function readConfiguration(
-  server: ForeignServer,
+  server: SourceServer,
   sql: Sql,
   major: number,
 ): Promise<SourceConfiguration> {
