@@ -6,7 +6,7 @@ import { resolve } from 'node:path';
 import { requireRelease } from '../../contract/release.ts';
 import { unhealthy } from '../../decide/cluster/health.ts';
 import { groupAmong } from '../../decide/cluster/names.ts';
-import { whyNoUpgrade } from '../../decide/cluster/restore.ts';
+import { manifestLags, whyNoUpgrade } from '../../decide/cluster/restore.ts';
 import { readNeeds } from '../../engine/builds/needs.ts';
 import { SqlSession } from '../../engine/sql.ts';
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
@@ -122,7 +122,8 @@ function eachGroup(
       const done = await work(run, group);
       if (done !== null) groups.push({ group, ...done });
     }
-    const status = changes ? await awaitRest(run) : await cluster.status();
+    const hasUpgraded = groups.some(({ to }) => to !== undefined);
+    const status = changes ? await awaitRest(run, hasUpgraded) : await cluster.status();
     control.progress.done();
     control.progress.background = undefined;
     return { groups, status };
@@ -249,7 +250,10 @@ async function carryOut(
 }
 
 /** Waits for what follows by itself, and brings this machine's manifest up to date. */
-async function awaitRest({ control, cluster, deadline }: Run): Promise<StatusDocument> {
+async function awaitRest(
+  { control, cluster, deadline }: Run,
+  hasUpgraded: boolean,
+): Promise<StatusDocument> {
   const { progress, home } = control;
   progress.step('wait for the members, the statistics and the archive');
   progress.background =
@@ -261,14 +265,13 @@ async function awaitRest({ control, cluster, deadline }: Run): Promise<StatusDoc
     'for the cluster',
     async ({ groups }) => {
       const { version } = (await cluster.document()).spec.engine;
-      const majors = new Set(groups.map(({ major }) => major));
-      const isNoted = version === null || majors.size > 1 || majors.has(version);
+      const majors = groups.map(({ major }) => major);
       return [
         ...groups.flatMap(awaitedAfterSwitch),
         ...groups.flatMap(({ upgrade }) =>
           upgrade?.unfinished ? upgrade.doing || 'the statistics' : [],
         ),
-        ...(isNoted ? [] : ['the manifest']),
+        ...(manifestLags(version, majors, hasUpgraded) ? ['the manifest'] : []),
       ];
     },
   );

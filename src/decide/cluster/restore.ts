@@ -65,3 +65,16 @@ export function refuseLosingKept({ groups }: StatusDocument, after: ClusterSpec)
         );
     }
 }
+
+/**
+ * Whether the agents have yet to write the groups' major version into the manifest. One that names
+ * only a folder of programs has no version until the first upgrade.
+ */
+export function manifestLags(
+  version: number | null,
+  majors: readonly (number | undefined)[],
+  hasUpgraded: boolean,
+): boolean {
+  if (new Set(majors).size > 1) return false;
+  return version === null ? hasUpgraded : version !== majors[0];
+}
