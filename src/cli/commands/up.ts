@@ -1,6 +1,7 @@
 import { readFile, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import {
+  editedManifest,
   listClusters,
   readApplied,
   readCluster,
@@ -24,6 +25,7 @@ import { endpointUri, withoutPassword } from '../../control/observe/uri.ts';
 import { lacking, RELEASE } from '../../contract/release.ts';
 import { warnOfEmbedded } from '../../control/builds/exposed.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
+import { manifestFile } from '../../system/home.ts';
 import type { Define } from '../command.ts';
 import { superuserOf } from '../connect.ts';
 import type { Context } from '../context.ts';
@@ -62,6 +64,7 @@ export const define: Define = (command) => {
     const joined = file === undefined ? await joinedAgents(context) : [];
     if (joined.length > 0 && !(await startJoined(context, joined, dryRun))) return;
     const { input, demo } = await chooseInput(context, file);
+    if (operand === undefined && file !== undefined) context.progress.note(`manifest: ${file}`);
     const parsed = parseManifest(input);
     const { cluster } = parsed.spec;
     const manifest = operand === undefined ? await unlessEdited(context.home, parsed) : parsed;
@@ -138,8 +141,10 @@ async function chooseInput(
 ): Promise<{ input: ManifestInput; demo: boolean }> {
   if (file !== undefined) return { input: await readManifestFile(context, file), demo: false };
   const clusters = await listClusters(context.home);
-  if (clusters.length === 0 && (context.wantedCluster ?? DEMO) === DEMO)
+  if (clusters.length === 0 && (context.wantedCluster ?? DEMO) === DEMO) {
+    context.progress.note(`manifest: the demo's, kept in ${manifestFile(context.home, DEMO)}`);
     return { input: demoInput(context.home), demo: true };
+  }
   const name = chooseCluster(clusters, context.wantedCluster, context.home);
   const [text, applied] = await Promise.all([
     readManifest(context.home, name),
@@ -155,6 +160,25 @@ async function chooseInput(
       },
     );
   }
+  const copy = manifestFile(context.home, name);
+  const own = applied.source ?? copy;
+  const isEdited = (await editedManifest(context.home, name)) !== null;
+  if (isEdited && own === copy) {
+    context.progress.note(`manifest: ${copy}`);
+    const input = await readManifestFile(context, copy);
+    return { input: { ...input, baseDir: applied.baseDir }, demo: false };
+  }
+  if (isEdited)
+    throw new PgorbitError(
+      'unsafe',
+      `${copy} has been edited, but it is only a copy: cluster ${name} was made from ${own}`,
+      { hint: `make the change in ${own}, delete the copy, and run \`pgorbit up ${own}\`` },
+    );
+  context.progress.note(
+    own === copy
+      ? `manifest: ${copy}`
+      : `manifest: the one in force; \`pgorbit up ${shownPath(own, context.cwd)}\` applies edits of that file`,
+  );
   return {
     input: {
       text,

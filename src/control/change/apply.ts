@@ -5,7 +5,7 @@ import type { ChangeRequest, ClusterDocument, Founding, StatusDocument } from '.
 import type { Change, ChangePlan, Edited } from '../../model/change.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { adminDir } from '../../system/home.ts';
+import { adminDir, manifestFile } from '../../system/home.ts';
 import type { Cluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { readApplied, sha256 } from '../machine/admin.ts';
@@ -138,12 +138,19 @@ export async function record(
   const applied = await readApplied(home, inForce.cluster);
   const isEdit = manifest.edited === true && applied !== null && applied.sha256 !== sha256(text);
   const file = isEdit ? await updateSource(applied, text) : null;
-  await noteApplied(home, { ...manifest, text }, inForce);
-  if (file === null) return;
-  const shown = shownPath(file.path, cwd);
-  if (file.updated) progress.note(`${shown} was changed to match`);
-  else
-    progress.warn(
-      `${shown} has been edited since it was applied, or can't be written: it was left alone. Make the same change there, or the next \`pgorbit up ${shown}\` undoes it`,
-    );
+  const isCurrent = await noteApplied(home, { ...manifest, text }, inForce);
+  const copy = manifestFile(home, inForce.cluster);
+  const isChange = applied?.sha256 !== sha256(text);
+  const files = [
+    ...(file === null ? [] : [file]),
+    ...(!isCurrent && isChange && file?.path !== copy ? [{ path: copy, updated: false }] : []),
+  ];
+  for (const { path, updated } of files) {
+    const shown = shownPath(path, cwd);
+    if (updated) progress.note(`${shown} was changed to match`);
+    else
+      progress.warn(
+        `${shown} has been edited since it was applied, or can't be written: it was left alone. Make the same change there, or the next \`pgorbit up ${shown}\` undoes it`,
+      );
+  }
 }

@@ -10,7 +10,7 @@ import { engineOfCluster, recordEngine } from '../../engine/builds/chosen.ts';
 import { notesOn } from '../../manifest/notes.ts';
 import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { agentDir } from '../../system/home.ts';
+import { agentDir, manifestFile } from '../../system/home.ts';
 import { refuseHalfAdopted } from '../adopt/note.ts';
 import { isHalfRestored } from '../backup/restoring.ts';
 import { type Control, Interrupted } from '../control.ts';
@@ -170,12 +170,18 @@ async function settle(
   return file;
 }
 
-/** Records the manifest on this machine, together with the spec in force. */
+/**
+ * Records the manifest on this machine, together with the spec in force.
+ * @returns false if the copy of the manifest has edits that were not applied, and was left alone
+ */
 export async function noteApplied(
   home: string,
-  { text, source, baseDir, spec: { cluster } }: Manifest,
+  { text, source, baseDir, copy, edited, spec: { cluster } }: Manifest,
   spec: ClusterSpec | null,
-): Promise<void> {
-  await writeManifest(home, cluster, text);
+): Promise<boolean> {
+  // A file that a person has applied stays as it is, even if the change has failed.
+  const isGiven = source === manifestFile(home, cluster) && !copy && !edited;
+  const isCurrent = isGiven || (await writeManifest(home, cluster, text));
   await writeApplied(home, cluster, { source, baseDir, sha256: sha256(text), spec });
+  return isCurrent;
 }

@@ -3,8 +3,10 @@
  * manifest that was applied last, and the volumes that pgorbit created outside PGORBIT_HOME.
  */
 import { createHash } from 'node:crypto';
-import { readdir, rm } from 'node:fs/promises';
+import { readdir, readFile, rm } from 'node:fs/promises';
+import { homedir } from 'node:os';
 import { join } from 'node:path';
+import { decodeManifest } from '../../manifest/file.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { adminDir, agentDir, clusterDir, manifestFile } from '../../system/home.ts';
 import { names, readJson, readText, writeJson, writeWhole } from './files.ts';
@@ -37,8 +39,6 @@ export const writeApplied = (home: string, cluster: string, file: AppliedFile): 
   writeJson(appliedFile(home, cluster), file);
 export const readManifest = (home: string, cluster: string): Promise<string | null> =>
   readText(manifestFile(home, cluster));
-export const writeManifest = (home: string, cluster: string, text: string): Promise<void> =>
-  writeWhole(manifestFile(home, cluster), text);
 export const writeMade = (home: string, cluster: string, file: MadeFile): Promise<void> =>
   writeJson(madeFile(home, cluster), file);
 export async function readMade(home: string, cluster: string): Promise<MadeFile> {
@@ -46,6 +46,24 @@ export async function readMade(home: string, cluster: string): Promise<MadeFile>
 }
 
 export const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');
+
+/** The text of this machine's copy of the manifest if a person has edited it, otherwise null. */
+export async function editedManifest(home: string, cluster: string): Promise<string | null> {
+  const stored = await readManifest(home, cluster);
+  if (stored === null) return null;
+  const applied = await readApplied(home, cluster);
+  if (sha256(stored) === applied?.sha256) return null;
+  const file = manifestFile(home, cluster);
+  const { text } = decodeManifest(await readFile(file), file, homedir());
+  return sha256(text) === applied?.sha256 ? null : text;
+}
+
+/** Replaces that copy, unless it has other edits than `text`. Returns false in this case. */
+export async function writeManifest(home: string, cluster: string, text: string): Promise<boolean> {
+  const edited = await editedManifest(home, cluster);
+  if (edited === null) await writeWhole(manifestFile(home, cluster), text);
+  return edited === null || edited === text;
+}
 
 export async function listClusters(home: string): Promise<string[]> {
   let folders: string[];
