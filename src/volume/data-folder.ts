@@ -5,7 +5,8 @@
  * PostgreSQL's account, and only that account reads or writes them.
  */
 import { removeTree } from '../system/files.ts';
-import { chmod, chown, lstat, mkdir, readdir, rm, rmdir, unlink } from 'node:fs/promises';
+import { constants } from 'node:fs';
+import { chmod, chown, lstat, mkdir, open, readdir, rm, rmdir, unlink } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import type { Account } from '../system/account.ts';
 import { syncFolder } from '../system/durable.ts';
@@ -37,19 +38,26 @@ export async function makeData(dir: string, { user }: Account): Promise<void> {
 /**
  * Deletes a member's folder. PostgreSQL's account empties its own data directory. The rest is
  * removed entry by entry: in a recursive removal by root, PostgreSQL's account could replace a
- * folder by a symbolic link and so have other files deleted.
+ * folder by a symbolic link and so have other files deleted. If that account owns the folder above,
+ * `dir` itself may be a link, or become one. So root deletes only through a handle.
  */
 export async function deleteMemberFolder(dir: string, account: Account): Promise<void> {
-  const entries = await readdir(dir, { withFileTypes: true });
-  for (const entry of entries) {
-    const path = join(dir, entry.name);
-    if (!entry.isDirectory()) await unlink(path);
-    // An interrupted restore leaves folders that it has not given to PostgreSQL's account.
-    else if (await isOwnWork(path)) await removeTree(path);
-    else {
-      if (entry.name === DATA) await account.run(emptyData, { data: await dataIn(dir, account) });
-      await rmdir(path);
+  if (!(await lstat(dir)).isDirectory()) return unlink(dir);
+  const handle = await open(dir, constants.O_DIRECTORY | constants.O_NOFOLLOW);
+  try {
+    const held = process.getuid?.() === 0 ? `/proc/${process.pid}/fd/${handle.fd}` : dir;
+    for (const entry of await readdir(held, { withFileTypes: true })) {
+      const path = join(held, entry.name);
+      if (!entry.isDirectory()) await unlink(path);
+      // An interrupted restore leaves folders that it has not given to PostgreSQL's account.
+      else if (await isOwnWork(path)) await removeTree(path);
+      else {
+        if (entry.name === DATA) await account.run(emptyData, { data: await dataIn(dir, account) });
+        await rmdir(path);
+      }
     }
+  } finally {
+    await handle.close();
   }
   await rmdir(dir);
 }

@@ -2,7 +2,7 @@
  * The driver `btrfs`: a member's folder is a subvolume, and a clone is a snapshot, which is atomic
  * and takes no longer for a large folder.
  */
-import { rm } from 'node:fs/promises';
+import { lstat, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Account } from '../system/account.ts';
 import { PgorbitError } from '../system/errors.ts';
@@ -38,8 +38,10 @@ export const btrfsDriver = (account: Account): Driver => ({
    * rmdir(2).
    */
   async deleteFolder(path) {
-    const deleted = await run('btrfs', ['subvolume', 'delete', path]);
-    if (deleted.code !== 0) await deleteMemberFolder(path, account);
+    // btrfs(8) would delete the subvolume to which a link leads.
+    const isFolder = (await lstat(path)).isDirectory();
+    if (!isFolder || (await run('btrfs', ['subvolume', 'delete', path])).code !== 0)
+      await deleteMemberFolder(path, account);
   },
 });
 

@@ -215,3 +215,18 @@ test('a clone has no marker unless one is given', async () => {
   await writeMarker(target, markerOf('n2'));
   expect((await readMarker(target))?.member).toBe('n2');
 });
+
+test.each(['.n1.pgorbit-gone', '.n1.pgorbit-new'])(
+  'a link with the name %s is not followed when the member is removed or created',
+  async (name) => {
+    const other = temporaryFolder();
+    await writeFile(join(other, 'marker'), 'kept');
+    const link = join(source, '..', name);
+    await symlink(other, link);
+    await volume.removeMember(source);
+    expect(await readdir(join(source, '..'))).toEqual([]);
+    if (name.endsWith('new')) await symlink(other, link);
+    await volume.createMember(source, markerOf('n1'));
+    expect(await readdir(other)).toEqual(['marker']);
+  },
+);
