@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { readText } from '../system/durable.ts';
 import { settingsIn } from './config.ts';
-import { run } from '../system/programs.ts';
+import { runForeign } from '../system/foreign-program.ts';
 
 /** Earlier releases cannot send CREATE DATABASE to the other nodes. */
 export const OLDEST_CITUS = 13.1;
@@ -13,7 +13,7 @@ export const OLDEST_CITUS = 13.1;
  */
 export async function citusIn(bin: string, tools: ReadonlySet<string>): Promise<string | null> {
   if (!tools.has('pg_config')) return null;
-  const { stdout } = await run(join(bin, 'pg_config'), ['--sharedir']);
+  const { stdout } = await runForeign(join(bin, 'pg_config'), ['--sharedir']);
   const control = await readText(join(stdout.trim(), 'extension', 'citus.control'));
   const [release = ''] = (settingsIn(control ?? '').get('default_version') ?? '').split('-');
   return Number(release) >= OLDEST_CITUS ? release : null;

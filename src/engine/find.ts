@@ -9,7 +9,7 @@ import { NEWEST, NEWEST_BY_DEFAULT, OLDEST, SUPPORTED } from '../model/versions.
 import { citusIn, howToInstallCitus, OLDEST_CITUS } from './citus.ts';
 import { exists } from '../system/durable.ts';
 import { DEBIAN, LAYOUTS, packagesIn, partialMark, type Layout } from './builds/layouts.ts';
-import { run } from '../system/programs.ts';
+import { runForeign } from '../system/foreign-program.ts';
 
 /** npm may still be writing a package whose `postgres` changed more recently than this. */
 const SETTLED_MS = 10_000;
@@ -37,9 +37,7 @@ async function engineIn(bin: string, source: Engine['source']): Promise<Engine |
   if (!tools.has('postgres') || !tools.has('initdb')) return null;
   try {
     if (await exists(partialMark(dirname(bin)))) return null;
-    const parsed = parseVersion(
-      (await run(join(bin, 'postgres'), ['--version'], { timeout: 20_000 })).stdout,
-    );
+    const parsed = parseVersion((await runForeign(join(bin, 'postgres'), ['--version'])).stdout);
     return parsed === null ? null : { ...parsed, bin, source, tools };
   } catch {
     return null;

@@ -1,15 +1,14 @@
 /**
  * Lets PostgreSQL check settings before a server uses them. `postgres -C` checks the name and value
- * of each option, prints one setting and exits. It needs no data directory, and root may run it
+ * of each option, prints one setting and exits. It needs no data directory
  * (see PostmasterMain in src/backend/postmaster/postmaster.c).
  */
 import { join } from 'node:path';
-import { cleanEnvironment } from '../system/environment.ts';
 import type { Engine } from './find.ts';
 import { PgorbitError } from '../system/errors.ts';
 import type { ClusterSpec } from '../model/spec.ts';
 import { INCREMENTAL_SINCE } from '../model/versions.ts';
-import { run } from '../system/programs.ts';
+import { runForeign } from '../system/foreign-program.ts';
 
 /** Throws `setting-refused` with all settings of `spec` that this PostgreSQL does not accept. */
 export async function refuseBadSettings(
@@ -68,13 +67,18 @@ export function complaint(
   settings: readonly [string, string][],
 ): Promise<string | null> {
   const options = settings.flatMap(([name, value]) => ['-c', `${name}=${value}`]);
-  return run(
-    join(engine.bin, 'postgres'),
-    ['-C', 'max_connections', '-D', '/', '-c', 'config_file=/dev/null', ...options],
-    { env: cleanEnvironment(), timeout: 20_000 },
-  ).then(
+  return runForeign(join(engine.bin, 'postgres'), [
+    '-C',
+    'max_connections',
+    '-D',
+    '/',
+    '-c',
+    'config_file=/dev/null',
+    ...options,
+  ]).then(
     () => null,
-    ({ stderr }: { stderr: string }) => parseComplaint(stderr, settings),
+    ({ stderr, message }: Error & { stderr?: string }) =>
+      parseComplaint(stderr || message, settings),
   );
 }
 

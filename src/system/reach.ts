@@ -104,6 +104,10 @@ async function closedPart(
   return { closed, source };
 }
 
+/** Whether `user` may not pass through some folder above `real`, which has no links. */
+export const isClosedTo = async (user: OsUser, real: string): Promise<boolean> =>
+  (await closedPart(real, user)) !== null;
+
 const targetOf = (source: string, user: OsUser): string =>
   join(
     RUN,

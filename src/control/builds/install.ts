@@ -23,6 +23,7 @@ import { buildsDir } from '../../system/home.ts';
 import { nearestFolder } from '../../system/nearest-folder.ts';
 import { postgresOsUser } from '../../system/os-user.ts';
 import { lockFolder, type ProcessLock } from '../../system/process-lock.ts';
+import { runForeign } from '../../system/foreign-program.ts';
 import { run } from '../../system/programs.ts';
 import { controls, maySearch } from '../../system/reach.ts';
 import { Deadline, Interrupted, type Control } from '../control.ts';
@@ -258,7 +259,7 @@ async function create(
 /** Lets PostgreSQL's user create a database system and start a server. */
 async function tryBuild(bin: string, { version, packages }: Wish): Promise<void> {
   await askLocales({ bin }, [{ provider: 'icu', locale: 'und' }]);
-  const parsed = parseVersion((await run(join(bin, 'postgres'), ['--version'])).stdout)!;
+  const parsed = parseVersion((await runForeign(join(bin, 'postgres'), ['--version'])).stdout)!;
   const { extensions } = await describeBuild({
     ...parsed,
     bin,

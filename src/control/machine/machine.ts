@@ -1,10 +1,7 @@
 /** Reads properties of this machine: its addresses and programs. */
-import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
 import { which } from '../../volume/command.ts';
 import { ipsOf, isOfThisMachine } from '../../system/addresses.ts';
-
-const run = promisify(execFile);
+import { runForeign } from '../../system/foreign-program.ts';
 
 /** This variable's comma-separated list overrides the detected addresses of this machine. */
 const LOCAL_ADDRESSES = 'PGORBIT_LOCAL_ADDRESSES';
@@ -44,7 +41,7 @@ export const findPsql = (env: NodeJS.ProcessEnv): Promise<string | null> =>
 export async function psqlMajor(env: NodeJS.ProcessEnv): Promise<number | null> {
   const program = await findPsql(env);
   if (program === null) return null;
-  const output = await run(program, ['--version'], { env }).catch(() => ({ stdout: '' }));
+  const output = await runForeign(program, ['--version']).catch(() => ({ stdout: '' }));
   const major = /\(PostgreSQL\) (\d+)/.exec(output.stdout)?.[1];
   return major === undefined ? null : Number(major);
 }

@@ -3,9 +3,8 @@ import { readdir, readFile, realpath } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Build, BuildExtension, BuildFeature, BuildQuestion } from '../../model/build.ts';
 import { exists } from '../../system/durable.ts';
-import { cleanEnvironment } from '../../system/environment.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { run } from '../../system/programs.ts';
+import { runForeign } from '../../system/foreign-program.ts';
 import { settingsIn } from '../config.ts';
 import type { Engine } from '../find.ts';
 import { askLocales } from './locales.ts';
@@ -73,7 +72,7 @@ async function foldersOf(engine: Engine, prefix: string): Promise<{ lib: string;
   const find = async (option: string, file: string, usual: string[]): Promise<string> => {
     for (const folder of usual)
       if (await isThere(join(prefix, folder, file))) return join(prefix, folder);
-    const told = await run(join(prefix, 'bin', 'pg_config'), [option]).catch(() => null);
+    const told = await runForeign(join(prefix, 'bin', 'pg_config'), [option]).catch(() => null);
     if (told !== null && (await isThere(join(told.stdout.trim(), file)))) return told.stdout.trim();
     throw new PgorbitError(
       'engine-failed',
@@ -128,9 +127,7 @@ async function extensionsIn(folder: string): Promise<BuildExtension[]> {
 async function brokenLanguages(lib: string, libraries: readonly string[]): Promise<string[]> {
   const languages = libraries.filter((name) => LANGUAGE.exec(name)?.[1] === name);
   const answers = await Promise.all(
-    languages.map((name) =>
-      run('ldd', [join(lib, `${name}.so`)], { env: cleanEnvironment() }).catch(() => null),
-    ),
+    languages.map((name) => runForeign(join(lib, `${name}.so`), [], 'ldd').catch(() => null)),
   );
   return languages.filter((_, i) => answers[i]?.stdout.includes('not found'));
 }
