@@ -3,6 +3,7 @@
  * overlap: each kind of damage ends with the last fault that causes it.
  */
 import { mkdir } from 'node:fs/promises';
+import { keptFolderIn } from '../src/agent/process/keeper.ts';
 import { sleep } from '../src/system/lifecycle.ts';
 import {
   commandOf,
@@ -72,6 +73,11 @@ export class ChaosHost {
 
   agents(): number[] {
     return this.#running(/\/agent\/main\.js /);
+  }
+
+  /** The shells that would start an agent again. */
+  keepers(): number[] {
+    return this.processes().filter((pid) => keptFolderIn(commandOf(pid)) !== null);
   }
 
   postmasters(): number[] {

@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { runningAgent } from '../src/agent/process/pid-file.ts';
 import { adminDir, agentDir } from '../src/system/home.ts';
-import { sendSignal } from '../src/system/proc.ts';
 import { TestCluster } from './support/cluster.ts';
 import { quorumManifest } from './support/manifest.ts';
 import { adoptedManifest, DebianServer, needing, OLD_BIN } from './support/old-servers.ts';
 import { mustRun } from './support/program.ts';
+import { loseAgent } from './support/host.ts';
 
 const SLOW_MS = 900_000;
 const HOSTS = ['h1', 'h2', 'h3'];
@@ -46,8 +46,7 @@ describe.skipIf(skip)(`${name}`, { timeout: SLOW_MS }, () => {
   const hasSlot = async (): Promise<boolean> => (await old.slots()).length > 0;
 
   async function killAgents(): Promise<void> {
-    for (const agent of await Promise.all(HOSTS.map(agentOf)))
-      if (agent !== null) sendSignal(agent.pid, 'SIGKILL');
+    await Promise.all(HOSTS.map((host) => loseAgent(agentDir(cluster.home, 'test', host))));
     await expect
       .poll(() => Promise.all(HOSTS.map(agentOf)), { timeout: 60_000 })
       .toEqual([null, null, null]);

@@ -225,7 +225,9 @@ groups:
       await h3.run(['sh', '-c', `kill -9 ${/pid=(\d+)/.exec(stdout)![1]}`]);
       await expect.poll(status, SOON).toBe(200);
       const { agents } = await must<StatusDocument>(h2, 'status');
-      await h3.run(['sh', '-c', `kill -9 ${agents.find(({ host }) => host === 'h3')!.pid}`]);
+      const { pid } = agents.find(({ host }) => host === 'h3')!;
+      const keeper = `$(for c in $(cat /proc/${pid}/task/${pid}/children); do grep -qx sh /proc/$c/comm && echo $c; done)`;
+      await h3.run(['sh', '-c', `kill -9 ${keeper} ${pid}`]);
       await expect.poll(() => listeners(h3, 8443), SOON).toEqual([]);
       await must(h3, 'agent', '--background');
       await expect.poll(status, SOON).toBe(200);

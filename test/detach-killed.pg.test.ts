@@ -14,6 +14,7 @@ import { sleep } from '../src/system/lifecycle.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { longTest } from './support/versions.ts';
+import { loseAgent } from './support/host.ts';
 
 const WAIT = { timeout: 90_000, interval: 100 };
 
@@ -109,7 +110,7 @@ describe('a standby whose agent is killed while the standby is being detached', 
       for (const end = performance.now() + 60_000; !seen() && performance.now() < end;)
         await sleep(1);
       expect(seen()).toBe(true);
-      sendSignal(agent.pid, 'SIGKILL');
+      await loseAgent(agentDir(cluster.home, 'old', 'h3'));
       while (isAlive(agent)) await sleep(5);
     } finally {
       if (held) sendSignal(checkpointer, 'SIGCONT');

@@ -13,7 +13,7 @@ import { agentDir, memberDir } from '../src/system/home.ts';
 import { sleep } from '../src/system/lifecycle.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
-import { processesOf, signal } from './support/host.ts';
+import { loseAgent, processesOf, signal } from './support/host.ts';
 import { quorumManifest } from './support/manifest.ts';
 import { EVERYTHING, ONLY_WITH_ALL, longTest } from './support/versions.ts';
 
@@ -176,7 +176,7 @@ describe('a quorum group whose majority is lost', () => {
         )
           await sleep(1);
         expect(existsSync(promoted)).toBe(true);
-        sendSignal(agent.pid, 'SIGKILL');
+        await loseAgent(agentDir(cluster.home, 'old', 'h2'));
         while (isAlive(agent)) await sleep(5);
       } finally {
         sendSignal(checkpointer, 'SIGCONT');

@@ -4,6 +4,7 @@
  */
 import { execFileSync } from 'node:child_process';
 import { chownSync, existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import { getPriority } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { StatusDocument } from '../src/model/api.ts';
@@ -70,6 +71,9 @@ describe.skipIf(reason !== null)(
         ...status.agents.map((agent) => agent.pid),
       ])
         expect(statSync(`/proc/${pid}`).uid).toBe(UID);
+      // This user may not raise the priority of the agents, so that of the servers is lowered.
+      for (const pid of Object.values(await cluster.pids()))
+        expect(getPriority(pid)).toBeGreaterThan(getPriority(status.agents[0]!.pid!));
       expect((await cluster.leftovers()).cgroups).toEqual([]);
       expect(statSync(join(cluster.volume, 'test', 'main', 'n1', 'data')).mode & 0o077).toBe(0);
     });

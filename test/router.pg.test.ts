@@ -7,7 +7,6 @@ import { ReplicationClient } from '../src/wire/replication-client.ts';
 import { longTest } from '../src/system/testing/long-tests.ts';
 import { readyLine } from '../src/router/ready.ts';
 import { TestCluster } from './support/cluster.ts';
-import { signal } from './support/host.ts';
 import { LONG_LEASE, quorumManifest } from './support/manifest.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
 
@@ -262,8 +261,7 @@ test('the ro endpoint uses the replica; the router survives its agent, and stops
     (await client.query('select pg_is_in_recovery() as replica')).rows[0].replica;
   expect(await isReplica(reader)).toBe(true);
   const [router] = (await cluster.group()).routers;
-  const { agents } = await cluster.status();
-  signal([agents.find(({ host }) => host === router!.host)!.pid!], 'SIGKILL');
+  await cluster.killAgent(router!.host);
   await cluster.must('up');
   await cluster.waitHealthy({ members: 3 });
   expect((await cluster.group()).routers).toMatchObject([{ pid: router!.pid, error: null }]);

@@ -39,6 +39,8 @@ describe.skipIf(!possible)(
       const main = Number((await systemctl('show', '--value', '-p', 'MainPID', UNIT)).stdout);
       await expect.poll(agent).toMatchObject({ pid: main, listens: expect.anything() });
       await cluster.waitHealthy();
+      // systemd restarts this agent, so it has no keeper.
+      expect((await cluster.leftovers()).agents).toMatchObject([{ id: { pid: main } }]);
     }
 
     async function boot() {

@@ -35,7 +35,7 @@ const STARTS: Record<FaultKind, Start> = {
   'kill-logger': ({ host }) => kill(host.members()),
   'kill-agent': ({ host, fault }) => {
     host.holdAgent(fault.lasts);
-    return kill(host.agents());
+    return kill([...host.keepers(), ...host.agents()]);
   },
   'kill-host': async ({ host, fault }) => {
     host.holdAgent(fault.lasts);

@@ -2,12 +2,14 @@
  * The agent's program: `main.js --home DIR --cluster NAME --host NAME [--replace | --take-over]`.
  * With either option it replaces a running agent. `--replace` is for systemd units, and tells
  * `pgorbit up` that the agent is restarted when it exits. The agent exits on SIGTERM and SIGINT; its
- * members keep running. On SIGUSR2 it shuts them down first.
+ * members keep running. On SIGUSR2 it shuts them down first. An agent that runs in the background,
+ * and not in a unit, has a keeper.
  */
 import { parseArgs } from 'node:util';
 import { runAgent } from './process/run.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { createLog } from '../system/log.ts';
+import { leadsSession } from '../system/proc.ts';
 
 const { values } = parseArgs({
   options: {
@@ -25,7 +27,8 @@ try {
   const replace = values.replace === true || values['take-over'] === true;
   if (home === undefined || cluster === undefined || host === undefined)
     throw new PgorbitError('usage', 'an agent needs --home, --cluster and --host');
-  process.exitCode = await runAgent({ home, cluster, host, replace, log });
+  const kept = values.replace !== true && leadsSession(process.pid);
+  process.exitCode = await runAgent({ home, cluster, host, replace, kept, log });
 } catch (error) {
   log.error(
     { err: error, ...(error instanceof PgorbitError ? { hint: error.hint } : {}) },

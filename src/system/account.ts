@@ -11,13 +11,14 @@
  * That process is no more trustworthy than the account. Its results must be checked before root
  * uses them.
  */
-import { fork, type ChildProcess } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { accountVariable } from './give-up-root.ts';
 import { cleanEnvironment } from './environment.ts';
 import { errnoOf, PgorbitError, toReport, type ErrorReport } from './errors.ts';
 import { postgresOsUser, type OsUser } from './os-user.ts';
 import { programFile } from './programs.ts';
 import { bookVariable } from './addresses.ts';
+import { forkBehind } from './priority.ts';
 
 /** What a task can ask of its caller. */
 export interface TaskContext {
@@ -181,7 +182,7 @@ class OtherAccount implements Account {
    * Starts the process as root, because the account may not be allowed to read pgorbit's own files.
    */
   async #start(): Promise<ChildProcess> {
-    const child = fork(programFile('tasks'), {
+    const child = forkBehind(programFile('tasks'), [], {
       cwd: '/',
       env: { ...cleanEnvironment(), ...bookVariable(), ...accountVariable(this.user) },
       // The last two flags avoid delays during a failover, as in NODE_FLAGS of agent/process/launch.ts.

@@ -1,40 +1,88 @@
-/** Gives this process precedence on a busy machine, for a short time. See sched(7). */
+/**
+ * Gives an agent the processor before the queries of its host. See sched(7).
+ *
+ * A nice value belongs to a thread, and counts only among the threads of one scheduling group. That
+ * is a cgroup with the CPU controller, such as the agent's systemd unit, or else an autogroup, of
+ * which each session has its own. So both values are set, and the agent's long-running children get
+ * sessions of their own.
+ */
+import { type ChildProcess, fork, type ForkOptions, spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { getPriority, setPriority } from 'node:os';
-import { isAlive, type ProcessId, withDescendants } from './proc.ts';
+import { isAlive, leadsSession, type ProcessId } from './proc.ts';
 
-const URGENT = -15;
+/** The nice value of an agent. It then weighs as much as 28 other processes. */
+export const AGENT_NICE = -15;
+/** The nice value of the children of an agent that may not lower its own. */
+const CHILD_NICE = 10;
+/** How often the threads that have started meanwhile are looked for. */
+const THREADS_EVERY_MS = 2_000;
+
+/** With this flag of the kernel, neither children nor new threads inherit a negative nice value. */
+const NOT_INHERITED = ['--reset-on-fork', '--other'];
+
+/** How this process comes before its children; null unless it is an agent. */
+let precedence: 'raised' | 'children-lowered' | null = null;
+
+/** Raises the priority of this process or, without the privilege, lowers that of its children. */
+export function takePrecedence(): 'raised' | 'children-lowered' {
+  // Only the main thread starts children.
+  const flag = spawnSync('chrt', [...NOT_INHERITED, '--pid', '0', String(process.pid)]);
+  if (flag.status === 0) setThreads(process.pid, AGENT_NICE);
+  precedence = flag.status === 0 && getPriority() < 0 ? 'raised' : 'children-lowered';
+  if (precedence === 'raised') {
+    // A session that another process leads, such as a terminal's, is not the agent's to change.
+    if (leadsSession(process.pid)) hurrySession(process.pid);
+    setInterval(() => setThreads(process.pid, AGENT_NICE), THREADS_EVERY_MS).unref();
+  }
+  return precedence;
+}
+
+/** Call this for a child that has just been started in a session of its own. */
+export function putBehind({ pid }: ChildProcess): void {
+  if (precedence === 'children-lowered' && pid !== undefined) setThreads(pid, CHILD_NICE);
+}
+
+/** Like fork(), for a child that must not share the priority of an agent. */
+export function forkBehind(program: string, args: string[], options: ForkOptions): ChildProcess {
+  const child = fork(program, args, { ...options, detached: precedence !== null });
+  putBehind(child);
+  return child;
+}
 
 /**
- * Lowers the nice value of this process, if it has the privilege.
- * @param partners processes for which this one has to wait. Only the values of their sessions are
- * changed, which their children do not inherit.
- * @returns a function that restores the values, also in the children that have inherited them
+ * The command with which a new session runs `command` at the priority of this process from the
+ * start. Otherwise a program takes many seconds to load on a busy machine.
+ */
+export function withPrecedence(command: readonly string[]): readonly string[] {
+  if (precedence !== 'raised') return command;
+  const script = `{ echo ${AGENT_NICE} >/proc/self/autogroup; } 2>/dev/null
+    exec chrt ${NOT_INHERITED.join(' ')} 0 nice -n ${AGENT_NICE} "$@"`;
+  return ['/bin/sh', '-c', script, 'sh', ...command];
+}
+
+/**
+ * Raises the priority of the sessions of processes for which this one has to wait, such as agents
+ * of an earlier release.
+ * @returns a function that restores the values
  */
 export function hurry(partners: readonly ProcessId[]): () => void {
-  const before = getPriority();
-  setThreads([process.pid], Math.min(before, URGENT));
-  const restoreOwn = hurrySession(process.pid);
   const others = partners.map((id) => ({ id, restore: hurrySession(id.pid) }));
   return () => {
-    setThreads(withDescendants([process.pid]), before);
-    restoreOwn();
     for (const { id, restore } of others) if (isAlive(id)) restore();
   };
 }
 
-function setThreads(pids: readonly number[], nice: number): void {
-  for (const pid of pids)
-    for (const thread of attempt(() => readdirSync(`/proc/${pid}/task`)) ?? [])
-      attempt(() => setPriority(Number(thread), nice));
+function setThreads(pid: number, nice: number): void {
+  for (const thread of attempt(() => readdirSync(`/proc/${pid}/task`)) ?? [])
+    attempt(() => setPriority(Number(thread), nice));
 }
 
-/** Where the kernel schedules sessions as groups, a thread's value only counts within its group. */
 function hurrySession(pid: number): () => void {
   const file = `/proc/${pid}/autogroup`;
   const before = Number(attempt(() => /nice (-?\d+)/.exec(readFileSync(file, 'utf8'))?.[1]));
-  if (!(before > URGENT)) return () => undefined;
-  attempt(() => writeFileSync(file, String(URGENT)));
+  if (!(before > AGENT_NICE)) return () => undefined;
+  attempt(() => writeFileSync(file, String(AGENT_NICE)));
   return () => attempt(() => writeFileSync(file, String(before)));
 }
 

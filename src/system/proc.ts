@@ -16,6 +16,7 @@ export interface ProcessId {
 interface Stat {
   state: string;
   parent: number;
+  session: number;
   startTime: string;
 }
 
@@ -37,10 +38,10 @@ function statOf(pid: number): Stat | null {
     return null;
   }
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
-  const [state, parent] = fields;
+  const [state, parent, , session] = fields;
   const startTime = fields[19];
   if (state === undefined || parent === undefined || startTime === undefined) return null;
-  return { state, parent: Number(parent), startTime };
+  return { state, parent: Number(parent), session: Number(session), startTime };
 }
 
 // A zombie executes nothing and holds no resources. It only waits for its parent to read its exit
@@ -94,6 +95,9 @@ export function parentOf(pid: number): number | null {
   const stat = statOf(pid);
   return lives(stat) ? stat.parent : null;
 }
+
+/** Whether the process has a session of its own, as a daemon has. */
+export const leadsSession = (pid: number): boolean => statOf(pid)?.session === pid;
 
 /** The processes `roots` and all their descendants, parents before children. */
 export function withDescendants(roots: readonly number[]): number[] {

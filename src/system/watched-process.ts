@@ -8,6 +8,7 @@ import type { Cgroup } from './cgroup.ts';
 import { cleanEnvironment } from './environment.ts';
 import type { OsUser } from './os-user.ts';
 import { type ProcessId, identify } from './proc.ts';
+import { putBehind } from './priority.ts';
 
 export interface WatchedProcess {
   id: ProcessId;
@@ -45,6 +46,7 @@ export async function launch(options: LaunchOptions): Promise<WatchedProcess> {
     stdio: ['ignore', log, log],
     ...(user === null || cgroup !== null ? {} : { uid: user.uid, gid: user.gid }),
   });
+  putBehind(child);
   const exited = new Promise<void>((resolve) => {
     child.once('exit', () => resolve());
   });

@@ -28,6 +28,7 @@ import { makeFolder, sweepStale } from './stale.ts';
 import { listClusters, readApplied } from '../../src/control/machine/admin.ts';
 import { usedPorts } from '../../src/decide/cluster/ports.ts';
 import type { CallName, Calls } from '../../src/agent/api/calls.ts';
+import { loseAgent } from './host.ts';
 
 export interface CliResult extends Ended {
   /** The parsed standard output, or undefined if it is not JSON. */
@@ -258,12 +259,14 @@ export class TestCluster {
     return { id, host };
   }
 
-  /** Kills the agent of a host. Its members continue to run. */
+  /** Kills the agent of a host, which does not come back by itself. Its members continue to run. */
   async killAgent(host: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
-    const agent = await runningAgent(agentDir(this.home, this.#name, host));
+    const dir = agentDir(this.home, this.#name, host);
+    const agent = await runningAgent(dir);
     if (agent === null) throw new Error(`the agent of ${host} does not run`);
-    sendSignal(agent.pid, signal);
-    if (signal === 'SIGKILL') await gone(agent);
+    if (signal !== 'SIGKILL') return void sendSignal(agent.pid, signal);
+    await loseAgent(dir);
+    await gone(agent);
   }
 
   /**

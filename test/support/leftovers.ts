@@ -16,6 +16,7 @@ import { ATTACHMENTS, attachmentsDir } from '../../src/volume/network/attachment
 import { exportersIn, killExporters } from '../../src/volume/network/exporter.ts';
 import { runProgram } from './program.ts';
 import { quit } from '../../src/engine/testing/quit.ts';
+import { keptFolderIn } from '../../src/agent/process/keeper.ts';
 
 export interface Leftovers {
   agents: { dir: string; id: ProcessId }[];
@@ -99,7 +100,9 @@ export async function clearLeftovers(
 }
 
 export async function endAgents(folder: string): Promise<void> {
-  for (const { id } of await findAgents(folder)) await kill(id, 'agent');
+  // A keeper may start an agent before it is killed itself.
+  for (let left = await findAgents(folder); left.length > 0; left = await findAgents(folder))
+    await Promise.all(left.map(({ id }) => kill(id, 'agent')));
 }
 
 /** If the device is still in use, the kernel detaches it a moment later. */
@@ -138,7 +141,7 @@ async function findAgents(folder: string): Promise<Leftovers['agents']> {
     const id = await runningAgent(dir);
     if (id !== null) found.push({ dir, id });
   }
-  // Also find agents whose pid file is missing.
+  // Also find keepers, and agents whose pid file is missing.
   for (const pid of allPids()) {
     const id = identify(pid);
     const home = homeOf(pid);
@@ -165,13 +168,13 @@ function findRouters(folder: string): ProcessId[] {
   });
 }
 
-/** The value of `--home` on the command line of an agent, or null for other processes. */
+/** The value of `--home` on the command line of an agent, the folder of a keeper, or else null. */
 function homeOf(pid: number): string | null {
   try {
     const argv = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
     return argv.some((word) => /\/agent\/main\.[jt]s$/.test(word))
       ? (argv[argv.indexOf('--home') + 1] ?? null)
-      : null;
+      : keptFolderIn(argv);
   } catch {
     return null;
   }

@@ -2,7 +2,6 @@
  * Takes and lists backups for callers of the API. Each request runs in a process of its own
  * (control/backup/main.ts), so that copying never delays a heartbeat of the agent.
  */
-import { fork } from 'node:child_process';
 import { groupAmong } from '../../decide/cluster/names.ts';
 import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
 import type { RecoveryWindow } from '../../model/recovery.ts';
@@ -12,6 +11,7 @@ import { programFile } from '../../system/programs.ts';
 import type { Agent } from '../agent.ts';
 import type { CallContext } from '../rpc/server.ts';
 import type { Calls } from './calls.ts';
+import { forkBehind } from '../../system/priority.ts';
 
 type BackupCall = 'POST /v1/backup' | 'GET /v1/backups';
 
@@ -88,7 +88,7 @@ function run<Answer>(
   signal: AbortSignal,
 ): Promise<BackupResult<Answer>> {
   return new Promise((resolve, reject) => {
-    const child = fork(programFile('backup'), { execArgv: [], signal });
+    const child = forkBehind(programFile('backup'), [], { execArgv: [], signal });
     const fail = (reason: unknown): void =>
       reject(
         new PgorbitError('operation-failed', `the backup process has ended (${String(reason)})`, {

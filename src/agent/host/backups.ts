@@ -3,7 +3,7 @@
  * runs on the archiving host, and ends with the agent. The agent only remembers failures, so that
  * retries slow down, and never touches the repository itself.
  */
-import { fork, type ChildProcess } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { isOverdue, retryAfter, type DueBackup } from '../../decide/cluster/backups.ts';
 import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
 import type { BackupStatus, BackupSurvey, BackupTask } from '../../model/backups.ts';
@@ -16,6 +16,7 @@ import type { EventDraft } from '../../system/event.ts';
 import { Bell, sleep, type Lifecycle } from '../../system/lifecycle.ts';
 import { programFile } from '../../system/programs.ts';
 import type { KnownCluster } from '../api/backups.ts';
+import { forkBehind } from '../../system/priority.ts';
 
 /** What the process is told when it starts, and again whenever something has changed. */
 export interface ScheduleOrders extends KnownCluster {
@@ -231,7 +232,7 @@ export class BackupRunner {
   }
 
   #launch(): { process: ChildProcess; ended: Promise<void>; sent: unknown[] } {
-    const process = fork(programFile('backup'), { execArgv: [] });
+    const process = forkBehind(programFile('backup'), [], { execArgv: [] });
     const isOurs = (): boolean => this.#child?.process === process;
     process.on('message', (news: ScheduleNews) => isOurs() && this.#hear(news));
     const ended = new Promise<unknown>((resolve) => {

@@ -3,7 +3,7 @@
  * which inherits the sockets. The agent closes its own copies at once and never reads from them, so
  * no number of requests can keep it busy. It listens again when the process has exited.
  */
-import { fork, type ChildProcess } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type Server, type Socket } from 'node:net';
 import type { ConsoleStart, ConsoleState, FromConsole, ToConsole } from '../../model/console.ts';
@@ -13,6 +13,7 @@ import { Bell } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
 import { programFile } from '../../system/programs.ts';
 import { listenError } from '../host/ports.ts';
+import { forkBehind } from '../../system/priority.ts';
 
 /** A process that takes longer to confirm a new state is killed: it might admit a revoked token. */
 const CONFIRM_MS = 20_000;
@@ -99,7 +100,7 @@ export class ConsolePort {
       onExit(true);
     };
     try {
-      const child = fork(programFile('console'), [JSON.stringify(inherited)], {
+      const child = forkBehind(programFile('console'), [JSON.stringify(inherited)], {
         execArgv: [],
         stdio: ['ignore', 'inherit', 'inherit', 'ipc', ...fds],
       });

@@ -13,6 +13,7 @@ import { readLog } from '../../system/tail.ts';
 import type { Identity } from '../identity/ca.ts';
 import { readIdentity } from '../identity/files.ts';
 import { dismissalOf } from '../membership/dismissal.ts';
+import { endKeepers } from './keeper.ts';
 import { type AgentProcess, runningAgent } from './pid-file.ts';
 import { RpcClient } from '../rpc/client.ts';
 import { withFile } from '../../system/durable.ts';
@@ -127,7 +128,7 @@ export async function replaceAgent(options: LaunchOptions, former: AgentProcess)
 
 /**
  * Stops the agent of `dir` with SIGTERM, and with SIGKILL after `timeoutMs` (default 10 s). Its
- * members keep running in both cases.
+ * members keep running in both cases. An agent that has died is not started again afterwards.
  * @returns false if no agent was running
  * @throws `agent-failed` if the process does not exit even after SIGKILL
  */
@@ -135,10 +136,13 @@ export async function stopAgent(
   dir: string,
   options: { timeoutMs?: number } = {},
 ): Promise<boolean> {
+  await endKeepers(dir);
   const agent = await runningAgent(dir);
   if (agent === null) return false;
   sendSignal(agent.pid, 'SIGTERM');
   if (await ends(agent, options.timeoutMs ?? 10_000)) return true;
+  // An agent that was still starting may have got a keeper since.
+  await endKeepers(dir);
   sendSignal(agent.pid, 'SIGKILL');
   if (await ends(agent, KILL_MS)) return true;
   throw new PgorbitError(

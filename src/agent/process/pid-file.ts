@@ -2,9 +2,11 @@
  * The file `agent.pid` in an agent's folder: the agent's process and release, and the address on
  * which it listens. The command line of every release reads it, so fields may only be added.
  */
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { FIRST_RELEASE, RELEASE } from '../../contract/release.ts';
 import { alreadyRuns, lockFolder, ownerOf } from '../../system/process-lock.ts';
-import type { ProcessId } from '../../system/proc.ts';
+import { bootId, isAlive, type ProcessId } from '../../system/proc.ts';
 
 interface Details {
   /** Null until the agent listens. */
@@ -35,6 +37,14 @@ export const LEADER = 'the leading agent';
 export async function runningAgent(dir: string): Promise<AgentProcess | null> {
   const owner = ownerOf<Details>(dir, FILE);
   return owner && { listens: null, release: FIRST_RELEASE, build: null, waitsFor: [], ...owner };
+}
+
+/** The process ID of an agent that has died in `dir` since the machine has booted, or null. */
+export function deadAgent(dir: string): Promise<number | null> {
+  return readFile(join(dir, FILE), 'utf8')
+    .then((text) => JSON.parse(text) as ProcessId)
+    .then((id) => (id.bootId === bootId() && !isAlive(id) ? id.pid : null))
+    .catch(() => null);
 }
 
 /**

@@ -7,12 +7,13 @@ import { readIdentity } from '../identity/files.ts';
 import { dismissal, dismissalOf, keepNotice } from '../membership/dismissal.ts';
 import type { Notice } from '../../model/agents.ts';
 import { copyPrograms, removeUnusedPrograms } from './own-programs.ts';
-import { type AgentClaim, claimAgentDir, LEADER, runningAgent } from './pid-file.ts';
+import { type AgentClaim, claimAgentDir, deadAgent, LEADER, runningAgent } from './pid-file.ts';
+import { endKeepers, keepAlive } from './keeper.ts';
 import { takeOver } from './take-over.ts';
 import { postgresOsUser } from '../../system/os-user.ts';
 import { adminDir, agentDir, joinedMark, manifestFile } from '../../system/home.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
-import { hurry } from '../../system/priority.ts';
+import { hurry, takePrecedence } from '../../system/priority.ts';
 import type { ProcessId } from '../../system/proc.ts';
 import type { AgentConfig } from '../../contract/home.ts';
 import { INSTALLED, installedBuild, useProgramsIn } from '../../system/programs.ts';
@@ -39,7 +40,7 @@ export const ASKED_TO_END = 10;
 export const HALT_SIGNAL = 'SIGUSR2';
 
 const POLL_MS = 100;
-/** After a take-over, the agent keeps its precedence until it has examined its members. */
+/** After a take-over, other agents keep their precedence until this one has examined its members. */
 const HURRY_MS = 3_000;
 /** How long the last processes of a predecessor usually need to exit. */
 const LINGER_MS = 3_000;
@@ -50,6 +51,8 @@ export interface RunOptions {
   host: string;
   /** Take the place of an agent of this host that is already running. */
   replace?: boolean;
+  /** Have a keeper start the agent again if it dies. */
+  kept?: boolean;
   log: Log;
 }
 
@@ -57,12 +60,19 @@ export interface RunOptions {
  * Runs the agent of a host until it is asked to stop, or receives SIGTERM, SIGINT or HALT_SIGNAL.
  * @returns the exit status
  */
-export async function runAgent({ home, cluster, host, replace, log }: RunOptions): Promise<number> {
+export async function runAgent(options: RunOptions): Promise<number> {
+  const { home, cluster, host, replace, kept, log } = options;
   let end: (ending: Ending) => void = () => undefined;
   const ended = new Promise<Ending>((resolve) => {
     end = resolve;
   });
-  process.on(HALT_SIGNAL, () => end({ stopMembers: true, leave: false, asked: false }));
+  const request = new AbortController();
+  const endOnRequest = (ending: Ending): void => {
+    request.abort();
+    end(ending);
+  };
+  process.on(HALT_SIGNAL, () => endOnRequest({ stopMembers: true, leave: false, asked: false }));
+  const priority = takePrecedence();
   const build = installedBuild();
   const dir = agentDir(home, cluster, host);
   const dismissed = await dismissalOf({ home, cluster, host });
@@ -85,6 +95,7 @@ export async function runAgent({ home, cluster, host, replace, log }: RunOptions
   // Do not leave other processes with a raised priority if this agent fails to start.
   process.once('exit', relax);
   const predecessor = replace === true ? await takeOver(dir, host, identity) : null;
+  const dead = predecessor === null ? await deadAgent(dir) : null;
   const claim = await claimAgentDir(dir, build);
   // The predecessor may have changed these files until its end.
   if (predecessor !== null)
@@ -98,16 +109,24 @@ export async function runAgent({ home, cluster, host, replace, log }: RunOptions
     user,
     predecessor,
     log,
-    onShutdown: end,
+    onShutdown: (ending) => (ending.asked ? endOnRequest(ending) : end(ending)),
   });
   for (const signal of ['SIGTERM', 'SIGINT'] as const)
-    process.on(signal, () => end({ stopMembers: false, leave: false, asked: false }));
+    process.on(signal, () => endOnRequest({ stopMembers: false, leave: false, asked: false }));
   process.on('unhandledRejection', (error) =>
     log.error({ err: error }, 'unhandled promise rejection'),
   );
   const port = await agent.start();
+  await endKeepers(dir);
+  if (kept === true) keepAlive(dir, request.signal, log);
+  if (dead !== null)
+    agent.tell({
+      level: 'warning',
+      kind: 'agent-restarted',
+      message: `the agent of ${host} runs again, after its process ${dead} had ended unexpectedly`,
+    });
   await claim.publish({ listens: { address: agentOf(config, host).address, port } });
-  log.info({ port, build, predecessor }, 'the agent is up');
+  log.info({ port, build, predecessor, priority }, 'the agent is up');
   const life = new Lifecycle((error, what) => log.warn({ err: error, what }, 'a task failed'));
   life.run('restoring the priority', async (signal) => {
     await sleep(HURRY_MS, signal);
@@ -135,6 +154,8 @@ export async function runAgent({ home, cluster, host, replace, log }: RunOptions
   if (ending.leave && (await exists(joinedMark(home, cluster))))
     for (const path of [manifestFile(home, cluster), adminDir(home, cluster)])
       await rm(path, { recursive: true, force: true });
+  // After a fatal error agent.pid remains, as after a crash, so that the keeper starts a new agent.
+  if (!request.signal.aborted) return 1;
   await claim.release();
   return ending.asked ? ASKED_TO_END : 0;
 }

@@ -159,7 +159,7 @@ export async function startAgents(
     agents.map(async ({ host }) => {
       const dir = agentDir(home, cluster, host);
       // The members of the host keep running while their agent restarts.
-      if (changed.includes(host) && (await runningAgent(dir)) !== null) await stopAgent(dir);
+      if (changed.includes(host)) await stopAgent(dir);
       await launchAgent({ home, cluster, host });
     }),
   );

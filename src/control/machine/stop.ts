@@ -61,11 +61,7 @@ export async function stopCluster(
   await endStarting(control.home, file.cluster);
   const cluster = await Cluster.openWhole(control, file.cluster);
   // The agents can't be called without the administrator's certificate.
-  if (!(cluster instanceof Cluster))
-    await Promise.all(
-      file.agents.map(({ host }) => stopAgent(agentDir(control.home, file.cluster, host))),
-    );
-  else {
+  if (cluster instanceof Cluster) {
     try {
       await markStopped(control, cluster);
       if (file.remote.length > 0) await stopRemote(control, cluster, deadline, leave);
@@ -74,6 +70,10 @@ export async function stopCluster(
       cluster.close();
     }
   }
+  // This includes an agent that has died, and is about to be started again.
+  await Promise.all(
+    file.agents.map(({ host }) => stopAgent(agentDir(control.home, file.cluster, host))),
+  );
   const attachments = await attachmentsOf(file);
   await stopStrays(control, file, spec, deadline, attachments);
   for (const folder of attachments) await ATTACHMENTS.forget(folder);

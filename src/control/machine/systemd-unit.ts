@@ -2,6 +2,7 @@
  * Generates the systemd unit of an agent: systemd.service(5), systemd.kill(5),
  * systemd.resource-control(5). Pure.
  */
+import { AGENT_NICE } from '../../system/priority.ts';
 
 export interface UnitFacts {
   cluster: string;
@@ -38,6 +39,8 @@ export function renderUnit(facts: UnitFacts): string {
   // systemd opens the file of StandardOutput= as root, and another user could make it a link.
   const command = user === null ? facts.command : [...APPENDING_TO, logFile, ...facts.command];
   const output = user === null ? `append:${specifiers(logFile)}` : 'journal';
+  // A user's service manager may not have the privilege. The agent then uses what LimitNICE allows.
+  const nice = wantedBy === 'multi-user.target' ? `Nice=${AGENT_NICE}\n` : '';
   return `[Unit]
 Description=pgorbit agent of host ${specifiers(host)} in cluster ${specifiers(cluster)}
 Wants=${wanted.join(' ')}
@@ -70,6 +73,10 @@ LimitNOFILE=65536
 TasksMax=infinity
 # Under memory pressure the agent is not the first to go.
 OOMScoreAdjust=-500
+# The agent gets the processor before the queries in this unit. Its children do not inherit that.
+${nice}LimitNICE=${AGENT_NICE}
+CPUSchedulingPolicy=other
+CPUSchedulingResetOnFork=yes
 
 [Install]
 WantedBy=${wantedBy}

@@ -2,13 +2,13 @@
  * Restores the data of a branch in a process of its own (control/branch/main.ts), so that copying
  * never delays a heartbeat of the agent.
  */
-import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import type { CopyPlace } from '../../backup/copy/copy.ts';
 import type { EngineSpec } from '../../model/spec.ts';
 import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
 import { programFile } from '../../system/programs.ts';
 import type { OnStep } from './context.ts';
+import { forkBehind } from '../../system/priority.ts';
 
 export interface RestoreJob {
   home: string;
@@ -39,7 +39,7 @@ export async function restoreInChild(
   signal: AbortSignal,
 ): Promise<Restored> {
   signal.throwIfAborted();
-  const child = fork(programFile('branch'), { execArgv: [] });
+  const child = forkBehind(programFile('branch'), [], { execArgv: [] });
   const outcome: { restored?: Restored; error?: ErrorReport } = {};
   child.on('message', (news: RestoreNews) => {
     if ('step' in news) onStep(news.step, news.detail);

@@ -1,11 +1,11 @@
 /** Runs the child process that prepares the data of a restore (control/backup/prepare/main.ts). */
-import { fork } from 'node:child_process';
 import type { Engine } from '../../engine/find.ts';
 import type { PreparedData, RestoreReport, RestoreSource } from '../../model/restore.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
 import { programFile } from '../../system/programs.ts';
 import type { Room } from '../storage/storage.ts';
+import { forkBehind } from '../../system/priority.ts';
 
 export interface PreparationJob {
   /** Null if `dir` has data already, which only need a new timeline. */
@@ -36,7 +36,7 @@ export function prepareRestore(
 ): Promise<Omit<PreparedData, 'suffix'>> {
   signal.throwIfAborted();
   return new Promise((resolve, reject) => {
-    const child = fork(programFile('restore'), { execArgv: [] });
+    const child = forkBehind(programFile('restore'), [], { execArgv: [] });
     const stop = (): boolean => child.kill();
     signal.addEventListener('abort', stop, { once: true });
     let last: PreparationNews | null = null;

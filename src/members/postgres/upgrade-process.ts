@@ -1,5 +1,4 @@
 /** Runs the child process of a major upgrade (engine/upgrade/main.ts). */
-import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { findBuilds } from '../../engine/upgrade/builds.ts';
 import type { Answer, UpgradeHost, UpgradeJob, UpgradeNews } from '../../engine/upgrade/job.ts';
@@ -11,6 +10,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { accountVariable } from '../../system/give-up-root.ts';
 import type { OsUser } from '../../system/os-user.ts';
 import { programFile } from '../../system/programs.ts';
+import { forkBehind } from '../../system/priority.ts';
 
 export interface UpgradeRun {
   job: UpgradeJob;
@@ -27,7 +27,7 @@ export interface UpgradeRun {
 function runUpgrade({ job, host, user, logFile, signal }: UpgradeRun): Promise<UpgradedData> {
   return withFile(logFile, 'w', async ({ fd }) => {
     signal.throwIfAborted();
-    const child = fork(programFile('upgrade'), {
+    const child = forkBehind(programFile('upgrade'), [], {
       cwd: '/',
       env: { ...cleanEnvironment(), ...accountVariable(user) },
       execArgv: [],

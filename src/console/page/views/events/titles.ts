@@ -9,6 +9,7 @@ export const CHINESE_TITLES: Readonly<Record<string, string>> = {
   adopted: '迁入完成',
   'agent-recovered': 'agent 状态已恢复',
   'agent-recovering': 'agent 正在恢复状态',
+  'agent-restarted': 'agent 意外退出后已重新启动',
   'agent-state-damaged': 'agent 的状态文件损坏',
   'archive-assigned': '已指定归档主机',
   'archive-error': 'WAL 归档失败',
