@@ -2,8 +2,10 @@
  * Simulates one group from one seed. For a while, faults and user requests are injected. Then they
  * end, and the group must recover completely.
  */
+import { checkProgress } from './check/progress.ts';
 import { unsettled } from './check/settled.ts';
 import { Faults, type FaultName, type FreezeIn } from './faults/faults.ts';
+import { bringBack, loseHosts } from './faults/losses.ts';
 import { Prng } from './kernel/prng.ts';
 import { Violation } from './kernel/violation.ts';
 import { startClients } from './people/load.ts';
@@ -20,6 +22,8 @@ export interface RunOptions extends WorldOptions {
   faults?: readonly FaultName[];
   /** If false, the run ends when the faults end, without waiting for the group to recover. */
   checkRecovery?: boolean;
+  /** Whether some hosts stay away after the faults, to check progress. By default, the seed chooses. */
+  losesHosts?: boolean;
   /** The kind of user requests. The default is all of them. */
   wishes?: Wishes;
   /** The kind of group. By default, the seed chooses. */
@@ -49,6 +53,8 @@ const CALM_MS = 15_000;
 const LOOK_MS = 100;
 /** The share of the runs with restores in place. */
 const RESTORING = 0.2;
+/** The share of the runs on local storage in which some hosts stay away after the faults. */
+const LOSING = 0.5;
 
 export async function runSeed(options: RunOptions): Promise<Outcome> {
   const { seed } = options;
@@ -91,9 +97,17 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
     if (mayRestore && restorer.chance(RESTORING)) startRestorer(world, restorer);
     await world.clock.run(world.clock.now + random.int(20_000, 60_000));
     if (options.checkRecovery === false) return outcome(null);
+    const losses = new Prng(seed, 'losses');
+    const loses =
+      options.losesHosts ?? (isFree && topology.spec.storage === 'local' && losses.chance(LOSING));
+    if (loses) await loseHosts(world, losses);
     users.stop();
     faults.stop();
     world.trace(() => 'no more faults');
+    if (loses) {
+      await checkProgress(world);
+      bringBack(world);
+    }
     await settle(world, users, clientsRest);
     return outcome(null);
   } catch (error) {

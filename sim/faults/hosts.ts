@@ -92,6 +92,7 @@ export function crashHost(
 }
 
 export function powerOn(world: World, host: string): void {
+  if (world.lost.has(host)) return;
   if (world.off.delete(host)) world.trace(() => `${host} has power again`);
   world.startAgent(host);
 }

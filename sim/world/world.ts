@@ -74,6 +74,8 @@ export class World {
   /** Hosts without power, and hosts with slow disks. */
   readonly off = new Set<string>();
   readonly slow = new Set<string>();
+  /** Hosts without power that stay so, also after the faults have ended. */
+  readonly lost = new Set<string>();
   /** Whether a disk has gone back in time in this run. */
   reverted = false;
   hazard: Hazard = () => {};
