@@ -19,6 +19,7 @@ import {
   fencesAreForgotten,
   lateRequestsAreServed,
   namesAreForEver,
+  nobodyIsRecalled,
   oneVoteElects,
   onlyTheFirstPredecessor,
   removedPredecessorsGoAtOnce,
@@ -311,6 +312,18 @@ describe('the simulation finds a violation: without', () => {
       'the recovery of agents, one whose disk went back in time helps to undo a failover',
       { ...quorum, rules: { recovery: false }, faults: ['revert-decided'] },
       ['two-histories', 'lost-commit'],
+    ],
+    [
+      'the vote of an old primary that is not rewound yet, a majority elects nobody',
+      {
+        ...quorum,
+        decide: nobodyIsRecalled,
+        faults: ['replay-conflict'],
+        wishes: 'none',
+        losesHosts: true,
+        checkRecovery: true,
+      },
+      ['progress'],
     ],
     [
       'flushing before acknowledging, a power failure loses acknowledged commits',

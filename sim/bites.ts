@@ -202,6 +202,14 @@ export const everyDiskIsBelieved: Decide = (input) => {
   return { ...decision, record: { ...record, members: Object.fromEntries(members) } };
 };
 
+/** Data that await a rewind or a copy have no vote. */
+export const nobodyIsRecalled = changed((_, after) => ({
+  ...after,
+  members: Object.fromEntries(
+    Object.entries(after.members).map(([name, { former: _former, ...member }]) => [name, member]),
+  ),
+}));
+
 /** A member that has restarted still counts as a witness. */
 export const everyProcessIsTheSame = reporting((report) => ({ ...report, process: 'the same' }));
 

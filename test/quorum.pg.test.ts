@@ -418,4 +418,39 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
     });
     await whole();
   });
+
+  // This is the last test, because it replaces the logger by a replica.
+  longTest('the old primary and a replica elect a primary when the successor is lost', async () => {
+    await fromN1();
+    await cluster.must('add', 'replica', '--name', 'n4', '--host', 'h3');
+    await cluster.must('remove', 'n3');
+    const { groups } = await cluster.waitHealthy({ members: 3 });
+    targets = await targetsIn(cluster);
+    const hosts = new Map(groups[0]!.members.map(({ name, host }) => [name, host]));
+    const processes = new Map<string, number[]>();
+    for (const [name, host] of hosts) processes.set(name, await processesOf(cluster, host));
+    const thaw = (): void => signal([...processes.values()].flat(), 'SIGCONT');
+    onTestFinished(thaw);
+    const primary = async (): Promise<string | null | undefined> =>
+      (await cluster.call('GET /v1/status', {}, 'h2').catch(() => null))?.groups[0]?.primary;
+
+    await underWriter(async () => signal(processes.get('n1')!, 'SIGSTOP'));
+    await expect.poll(primary, { timeout: WRITABLE_MS }).toMatch(/n2|n4/);
+    const successor = (await primary())!;
+    await underWriter(async () => {
+      signal(processes.get(successor)!, 'SIGSTOP');
+      signal(processes.get('n1')!, 'SIGCONT');
+      // Commits that were on their way must not pass for those of a new primary.
+      const other = hosts.get(successor === 'n2' ? 'n4' : 'n2');
+      const elected = async (): Promise<boolean> => {
+        const status = await cluster.call('GET /v1/status', {}, other).catch(() => null);
+        const group = status?.groups[0];
+        return group?.state === 'degraded' && group.primary !== successor;
+      };
+      await expect.poll(elected, { timeout: 2 * WRITABLE_MS }).toBe(true);
+    });
+    thaw();
+    await whole();
+    expect((await cluster.events()).map(({ kind }) => kind)).toContain('member-recalled');
+  });
 });

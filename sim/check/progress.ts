@@ -45,7 +45,9 @@ export async function checkProgress(world: World): Promise<void> {
 }
 
 const hasPrimary = ({ disks, store }: World): boolean =>
-  disks.servers.some(({ open, member }) => open && member === store.documents.record?.value.primary);
+  disks.servers.some(
+    ({ open, member }) => open && member === store.documents.record?.value.primary,
+  );
 
 const isMostOf = (all: readonly string[], has: (one: string) => boolean): boolean =>
   all.filter(has).length > all.length / 2;

@@ -194,6 +194,11 @@ export interface MemberRecord {
   reinitAttempts: number;
   /** How the member is reinitialized: by rewinding its data, or by replacing them with a copy. */
   reinitMethod: 'rewind' | 'copy';
+  /**
+   * The data that the incarnation `replacedBy` is to replace, if they may still vote until that
+   * begins. `forked`: they are on an older timeline than the primary was.
+   */
+  former?: { incarnation: number; replacedBy: number; forked?: true };
   /** The last incarnation that a person has asked for, and the member that it is to be a copy of. */
   reinit?: { incarnation: number; from?: string };
   /** Present while the member is known to have a damaged page. See `PageCheck`. */
@@ -273,6 +278,8 @@ export interface Promotion {
   restart?: true;
   /** A member that has the most WAL but may not be promoted. It has to run and send that WAL. */
   source?: string;
+  /** The voters whose repair was taken back for this election. It is ordered again afterwards. */
+  recalled?: string[];
   /** Present if the old primary's disk hung, so that its processes may be impossible to kill. */
   hung?: true;
   /** Number of candidates that have failed. Each further attempt waits longer. */

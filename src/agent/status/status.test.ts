@@ -392,11 +392,11 @@ describe('the status of a group', () => {
       expect(statusOfScene(scene)).toMatchObject({
         state: 'down',
         reason:
-          'a primary is being elected in term 8: 2 of the voters n1, n2, n3 must promise (so far: n2)',
+          'a primary is being elected in term 8: 2 of the voters n1, n2, n3 must promise (so far: n2); n1 does not answer, and n3 has not promised yet; without a majority nobody may be promoted',
       });
       delete scene.reports['n3'];
       expect(statusOfScene(scene).reason).toContain(
-        '; n1 and n3 do not answer, and without a majority nobody may be promoted',
+        '; n1 does not answer, and n3 does not answer; without a majority nobody may be promoted',
       );
       Object.assign(scene.record!.promotion!, { phase: 'promote' });
       expect(statusOfScene(scene).reason).toBe('n2 is being promoted in term 8');

@@ -19,6 +19,7 @@ import { progressOf } from '../../members/archiver/archiving.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import { FRESH_MS, type Seen } from '../../decide/group/context.ts';
 import { warnings } from '../../decide/cluster/health.ts';
+import { electionWait, whyNoSuccessor } from '../../decide/group/election-wait.ts';
 import { damageProblems } from '../../decide/group/damage.ts';
 import { beingRemoved } from '../../decide/cluster/hosts.ts';
 import { displayName, slotName } from '../../decide/group/goals.ts';
@@ -458,9 +459,12 @@ function health(look: Look): Health {
       (primary?.state === 'unknown'
         ? `the agent of ${primary.host} does not report`
         : `it is ${primary?.state ?? 'missing'}`);
+    const others = whyNoSuccessor(record, (name) => look.reports.get(name) ?? null);
     return {
       state: 'down',
-      reason: `the primary ${record.primary} does not accept writes: ${why}`,
+      reason: [`the primary ${record.primary} does not accept writes: ${why}`, ...others].join(
+        '; ',
+      ),
     };
   }
   const waiting = quorumReason(record, look.reports.get(record.primary) ?? null);
@@ -506,19 +510,11 @@ function promotionReason(record: GroupRecord, reports: Look['reports']): string 
     const failed = promotion?.attempts ?? 0;
     return `${promotion?.candidate} is being promoted in term ${term}${failed === 0 ? '' : `; ${failed === 1 ? 'one try has' : `${failed} tries have`} failed, as \`pgorbit events\` tells`}`;
   }
-  const promised = [...reports]
-    .filter(([, report]) => report?.promised?.term === term)
-    .map(([name]) => name);
-  if (voters.length === 0)
-    return `a primary is being elected in term ${term}: the members report their WAL positions`;
-  const needed = voters.length - acknowledgementsOf(voters.length);
-  const answers = voters.filter((name) => reports.get(name) != null);
-  const missing = voters.filter((name) => !answers.includes(name));
-  const majority =
-    answers.length >= needed
-      ? ''
-      : `; ${missing.join(' and ')} ${missing.length === 1 ? 'does' : 'do'} not answer, and without a majority nobody may be promoted`;
-  return `a primary is being elected in term ${term}: ${needed} of the voters ${voters.join(', ')} must promise (so far: ${promised.join(', ') || 'none'})${majority}`;
+  const wait =
+    voters.length === 0
+      ? 'the members report their WAL positions'
+      : electionWait(record, (name) => reports.get(name) ?? null);
+  return `a primary is being elected in term ${term}: ${wait}`;
 }
 
 /** Why no commit is acknowledged although the primary runs; null if commits are acknowledged. */

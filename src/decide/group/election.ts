@@ -20,7 +20,7 @@ import { endpoint } from './goals.ts';
 import { markUnheard, tellIfBehind } from './lost-wal.ts';
 import { proveByPromise } from './proof.ts';
 import { callOff, resume } from './resume.ts';
-import { beforeStraying, forkBefore, nextTimeline } from './timelines.ts';
+import { beforeStraying, cannotReach, forkBefore, nextTimeline } from './timelines.ts';
 import { mayElect } from './quorum.ts';
 import {
   areConclusive,
@@ -166,6 +166,10 @@ const byRestart = (promotion: Promotion, a: PromisedMember, b: PromisedMember): 
     ? Number(b.member.name === promotion.primary) - Number(a.member.name === promotion.primary)
     : 0;
 
+/** Sorts the members last that are to get other data. */
+const byRecall = ({ recalled = [] }: Promotion, a: PromisedMember, b: PromisedMember): number =>
+  Number(recalled.includes(a.member.name)) - Number(recalled.includes(b.member.name));
+
 const namesOf = (set: PromisedMember[]): string[] => set.map(({ member }) => member.name);
 
 /**
@@ -211,7 +215,11 @@ export function elect(context: Context): boolean {
   if (resume(context, promotion, promised)) return true;
   const stopped = ({ member }: PromisedMember): number => Number(isStopped(context, member.name));
   const [best] = set.toSorted(
-    (a, b) => byWal(a, b) || stopped(a) - stopped(b) || byRestart(promotion, a, b),
+    (a, b) =>
+      byWal(a, b) ||
+      stopped(a) - stopped(b) ||
+      byRecall(promotion, a, b) ||
+      byRestart(promotion, a, b),
   );
   // After a hand-over between sites, wait for a member that has all WAL of the other site.
   const end = context.input.site?.end ?? null;
@@ -220,7 +228,12 @@ export function elect(context: Context): boolean {
   // then promoted itself, even if the manifest no longer names it; any other member is waited for.
   const serves = context.report(best.member.name)?.ready === true && !stopped(best);
   // A member that has written its own WAL can't stream, so it must have all of the group's WAL.
-  const able = set.filter(({ position, has }) => !position.astray || covers(has, best.has));
+  // Nor can one with WAL from beyond a fork.
+  const able = set.filter(({ position, has }) =>
+    position.astray
+      ? covers(has, best.has)
+      : isStrayed(best) || !cannotReach(context.record.timelines, has, best.position),
+  );
   const candidate =
     serves || !isPromotable(context, best.member) ? choose(context, promotion, able) : best;
   if (candidate === undefined) return false;
@@ -416,6 +429,7 @@ function choose(
   const able = (named.length > 0 ? named : replicas).toSorted(
     (a, b) =>
       failedAt(a) - failedAt(b) ||
+      byRecall(promotion, a, b) ||
       byWal(a, b) ||
       byRestart(promotion, a, b) ||
       a.member.name.localeCompare(b.member.name),

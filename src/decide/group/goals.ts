@@ -6,6 +6,7 @@ import { same } from '../../system/same.ts';
 import { covers, FRESH_MS, positionOf, type Context } from './context.ts';
 import { followerName, startNewIncarnation } from './proof.ts';
 import { synchronousNames } from './quorum.ts';
+import { hasUntriedData } from './recall.ts';
 import { restoreGoal } from './restore-goals.ts';
 import { baseOf, upstreamOf } from './source.ts';
 import { hasSeveralDisks } from './witnesses.ts';
@@ -35,6 +36,10 @@ export function settleGoals(context: Context): void {
     context.changeMember(member.name, { goal });
     // During a pause, a server that pgorbit has stopped starts again only on request.
     if (context.record.pausedSince !== undefined && hasStopped(context, member))
+      context.changeMember(member.name, { restarts: member.restarts + 1 });
+    // A server whose data are not consistent yet learns of its upstream only by a restart.
+    const isStarting = !member.joined && context.report(member.name)?.state === 'starting';
+    if (isStarting && member.goal.kind === 'promise' && goal.kind === 'follow')
       context.changeMember(member.name, { restarts: member.restarts + 1 });
     if (goal.kind === 'remove') {
       const removal = (context.record.removals ?? 0) + 1;
@@ -69,6 +74,14 @@ function goalOf(context: Context, member: MemberRecord): Goal {
   // The candidate needs this member's WAL.
   if (record.promotion?.phase === 'promise' && record.promotion.source === member.name)
     return { kind: 'promise', serves: true };
+  // New data count in an election once their server answers.
+  if (
+    record.promotion?.phase === 'promise' &&
+    member.role === 'replica' &&
+    record.voters.length > 0
+  )
+    if (hasUntriedData(member, context.input.seen[member.name]?.report ?? null))
+      return { kind: 'promise', serves: true };
   // The group does not exist yet: its first member creates it.
   if (record.systemIdentifier === null)
     return { kind: context.input.site?.role === 'standby' ? 'stop' : 'create' };
@@ -116,6 +129,9 @@ function goalOf(context: Context, member: MemberRecord): Goal {
     }
     if (elects && predecessors.some((one) => one.member === member.name))
       return { kind: 'promise' };
+    // A repair needs a source that accepts writes, and must not begin before it has all WAL.
+    const awaitsRepair = !member.joined || record.promotion.recalled?.includes(member.name);
+    if (awaitsRepair && member.goal.kind === 'promise') return { kind: 'promise' };
     // On local storage the members follow the candidate as soon as it is being promoted, since its
     // first commit needs their acknowledgements. If they followed earlier, and somebody promoted
     // the candidate by hand while it still lacked WAL, a logger would discard that WAL.

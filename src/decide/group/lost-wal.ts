@@ -86,6 +86,10 @@ function findings(
     const fork = forkBefore(timelines, promised);
     if (promised.astray || isStray(timelines, promised.timeline))
       return { loss: 'possible', why: `its WAL ends at ${where(promised)}, which the group lacks` };
+    // An election can leave a recorded timeline behind, if it has heard no member that is on it.
+    const history = context.report(context.record.primary ?? '')?.history ?? timelines;
+    if (fork === undefined && isStray(history, promised.timeline))
+      return { loss, why: `its WAL ends at ${where(promised)}, which the group lacks` };
     return fork === undefined
       ? 'nothing'
       : {

@@ -8,7 +8,8 @@ import {
   streams,
   type Context,
 } from './context.ts';
-import { startNewIncarnation } from './proof.ts';
+import { startRepair } from './proof.ts';
+import { joinsByPromise } from './recall.ts';
 import { forkBefore } from './timelines.ts';
 import { hasSeveralDisks } from './witnesses.ts';
 import type { ErrorCode, ErrorReport } from '../../system/errors.ts';
@@ -174,7 +175,7 @@ export function joined(context: Context): boolean {
       report === null ||
       report.incarnation !== member.incarnation ||
       !report.ready ||
-      !streams(context, member.name)
+      !(streams(context, member.name) || joinsByPromise(context, member))
     )
       continue;
     context.changeMember(member.name, { joined: true, reinitAttempts: 0 });
@@ -182,7 +183,10 @@ export function joined(context: Context): boolean {
       level: 'info',
       kind: 'member-joined',
       member: member.name,
-      message: `${member.name} streams from ${report.streamingFrom}`,
+      message:
+        report.streamingFrom === null
+          ? `the new data of ${member.name} are complete, so that its promise counts`
+          : `${member.name} streams from ${report.streamingFrom}`,
     });
     changed = true;
   }
@@ -224,7 +228,7 @@ export function diverged(context: Context): boolean {
       : forked
         ? `its WAL on timeline ${position.timeline} ends at ${position.lsn}, but timeline ${next?.timeline} forked at ${next?.begin}`
         : 'it accepted writes although it is a replica, for example because somebody removed standby.signal';
-    startNewIncarnation(context, member.name, {
+    startRepair(context, member.name, {
       reinitAttempts: member.reinitAttempts + 1,
       reinitMethod: forked ? 'rewind' : 'copy',
     });
@@ -297,7 +301,7 @@ export function reinitialize(context: Context): boolean {
       report.timeline === context.report(record.primary ?? '')?.timeline;
     const reinitMethod =
       rewinds && member.reinitAttempts === 0 && !hasNoFork && !lacksWal ? 'rewind' : 'copy';
-    startNewIncarnation(context, member.name, {
+    startRepair(context, member.name, {
       reinitAttempts: member.reinitAttempts + 1,
       reinitMethod,
     });

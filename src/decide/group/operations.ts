@@ -13,7 +13,7 @@ import {
 import { isDamaged } from './damage.ts';
 import { finish } from './finish.ts';
 import { startPromotionAcceptingLoss, startPromotion } from './promotion.ts';
-import { startNewIncarnation } from './proof.ts';
+import { startRepair } from './proof.ts';
 import { hasReadyPrimary } from './members.ts';
 import { reinit } from './reinit.ts';
 import { hasSeveralDisks } from './witnesses.ts';
@@ -369,13 +369,13 @@ function reclone(context: Context, operation: Of<'reclone'>): boolean {
       return true;
     }
     if (drained) {
-      startNewIncarnation(context, current, { reinitMethod: 'copy' });
+      startRepair(context, current, { reinitMethod: 'copy' });
       context.change({ operation: { ...operation, step: 'attach' } });
       return true;
     }
     if (waited <= operation.drainMs) return false;
     if (operation.cut) {
-      startNewIncarnation(context, current, { reinitMethod: 'copy' });
+      startRepair(context, current, { reinitMethod: 'copy' });
       context.change({ operation: { ...operation, step: 'attach' } });
       context.tell({
         level: 'warning',

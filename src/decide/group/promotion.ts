@@ -10,7 +10,8 @@ import {
   type Context,
 } from './context.ts';
 import { finish } from './finish.ts';
-import { carryProofOver, startNewIncarnation } from './proof.ts';
+import { carryProofOver, startRepair } from './proof.ts';
+import { repairRecalled, successor } from './recall.ts';
 import { assignTimeline, nextTimeline, withTimelines } from './timelines.ts';
 import { hasSeveralDisks } from './witnesses.ts';
 import type { Promotion, WalPosition } from '../../model/record.ts';
@@ -58,8 +59,8 @@ export function primarySilent(context: Context): boolean {
       report.streamingFrom === `${primary.address}:${primary.port}` &&
       (report.heardMs ?? 0) < HEARD_MS,
   );
-  const next = candidates(context)[0];
-  if (heard || next === undefined) return false;
+  const next = heard ? undefined : successor(context);
+  if (next === undefined) return false;
   const interrupted = record.operation;
   startPromotion(context, next, { planned: false, operation: null });
   context.tell({
@@ -211,7 +212,7 @@ export function primaryDown(context: Context): boolean {
   // A requested restart is in progress until the report shows that it was attempted.
   const refuses = gone || isAway || (compares && report.verified === false);
   if (report.restarts < primary.restarts && report.failures === 0 && !refuses) return false;
-  const next = candidates(context)[0];
+  const next = gone ? successor(context) : candidates(context)[0];
   // During `election_delay` the primary is restarted in place.
   const patient = context.heldFor(`lost:${record.term}`, true) < spec.electionDelayMs;
   const mayFailOver =
@@ -286,10 +287,11 @@ export function promoted(context: Context): boolean {
   for (const { member: old } of promotion.planned ? [] : promotion.predecessors) {
     if (old === promotion.candidate) continue;
     if (context.record.members[old] !== undefined)
-      startNewIncarnation(context, old, {
+      startRepair(context, old, {
         reinitMethod: traitsOf(context.spec).rewinds ? 'rewind' : 'copy',
       });
   }
+  repairRecalled(context, promotion);
   const { operation } = context.record;
   if (promotion.operation !== null && operation !== null && 'to' in operation) {
     const asked = operation.to === promotion.candidate;

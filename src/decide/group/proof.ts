@@ -27,23 +27,37 @@ export function followerName(context: Context, member: MemberRecord): string {
   return `${member.name}@${counts ? context.record.term : NO_TERM}`;
 }
 
+type Repair = Partial<Pick<MemberRecord, 'reinitAttempts' | 'reinitMethod'>>;
+
 /**
  * Has the member reinitialized by increasing its incarnation. The new data come from a member whose
  * WAL is a prefix of the primary's, so the reinitialized member is proven.
  */
-export function startNewIncarnation(
-  context: Context,
-  name: string,
-  how: Partial<Pick<MemberRecord, 'reinitAttempts' | 'reinitMethod'>> = {},
-): void {
+export function startNewIncarnation(context: Context, name: string, how: Repair = {}): void {
+  const { former: _, ...member } = context.member(name);
+  context.change({ members: { ...context.record.members, [name]: member } });
   context.changeMember(name, {
-    incarnation: context.member(name).incarnation + 1,
+    incarnation: member.incarnation + 1,
     joined: false,
     provenIn: context.record.term,
     ...how,
   });
   // A rewind replaces only some of the pages.
   if (context.member(name).reinitMethod === 'copy') forgetDamage(context, name);
+}
+
+/**
+ * Like startNewIncarnation(), for data that belong to the group's history at least up to a fork.
+ * Until the repair begins, an election can recall them (recall.ts).
+ */
+export function startRepair(context: Context, name: string, how: Repair = {}): void {
+  const { incarnation, joined } = context.member(name);
+  startNewIncarnation(context, name, how);
+  const forked = context.member(name).reinitMethod === 'rewind';
+  if (joined && context.record.voters.length > 0)
+    context.changeMember(name, {
+      former: { incarnation, replacedBy: incarnation + 1, ...(forked && { forked }) },
+    });
 }
 
 /**

@@ -10,7 +10,7 @@ import { lsnNumber, type Context } from './context.ts';
 import { isDamaged } from './damage.ts';
 import { finish } from './finish.ts';
 import { hasReadyPrimary } from './members.ts';
-import { startNewIncarnation } from './proof.ts';
+import { startRepair } from './proof.ts';
 import { acknowledgementsOf } from './quorum.ts';
 import { baseOf, upstreamOf, whyNoSource } from './source.ts';
 import { voterSets } from './witnesses.ts';
@@ -125,7 +125,7 @@ function othersHave(context: Context, name: string, lsn: number): boolean {
 }
 
 function replaceData(context: Context, operation: Reinit, name: string): void {
-  startNewIncarnation(context, name, { reinitMethod: 'copy', reinitAttempts: 0 });
+  startRepair(context, name, { reinitMethod: 'copy', reinitAttempts: 0 });
   const { incarnation } = context.member(name);
   context.changeMember(name, { reinit: { ...operation.reinit, incarnation } });
   context.change({ operation: { ...operation, step: 'attach' } });

@@ -4,6 +4,7 @@
  */
 import { comparePositions, positionOf, type Context } from './context.ts';
 import { proveByPromise, startNewIncarnation } from './proof.ts';
+import { repairRecalled } from './recall.ts';
 import { ABSENT_MS, askedMembers, hasAnswered, hasSeveralDisks } from './witnesses.ts';
 import type { MemberRecord, Promotion, WalPosition } from '../../model/record.ts';
 
@@ -38,10 +39,14 @@ export function resume(
     return false;
   proveByPromise(context, promised, old.position);
   // Nobody waits for a member that has not joined, although it may have received WAL already.
-  for (const { name: other, role, joined, goal } of Object.values(record.members))
-    if (!joined && role !== 'standby' && goal.kind !== 'remove' && !hasAnswered(context, other))
-      startNewIncarnation(context, other, { reinitMethod: 'copy' });
+  for (const { name: other, former, incarnation } of unjoinedAbsentees(context)) {
+    startNewIncarnation(context, other, { reinitMethod: 'copy' });
+    // Data from before a fork have no WAL of the timeline that continues now.
+    if (former?.forked && former.replacedBy === incarnation)
+      context.changeMember(other, { former: { ...former, replacedBy: incarnation + 1 } });
+  }
   context.change({ primary: name, promotion: null });
+  repairRecalled(context, promotion);
   context.changeMember(name, { restarts: restarts + 1 });
   context.tell({
     level: 'info',
@@ -52,16 +57,24 @@ export function resume(
   return true;
 }
 
+export const unjoinedAbsentees = (context: Context): MemberRecord[] =>
+  Object.values(context.record.members).filter(
+    ({ name, role, joined, goal }) =>
+      !joined && role !== 'standby' && goal.kind !== 'remove' && !hasAnswered(context, name),
+  );
+
 /**
  * With `failover: manual` and during a pause, calls off the election for a restart if the old
  * primary's agent falls silent. The new term keeps that member from starting on the strength of its promise.
  */
-export function callOff(context: Context, { restart, primary, attempts }: Promotion): boolean {
+export function callOff(context: Context, promotion: Promotion): boolean {
+  const { restart, primary, attempts } = promotion;
   const isManual = context.spec.failover === 'manual';
   if (!isManual && context.record.pausedSince === undefined) return false;
   if (restart !== true || primary === null || attempts > 0) return false;
   if (context.silence(primary) < ABSENT_MS) return false;
   context.change({ term: context.record.term + 1, primary, promotion: null });
+  repairRecalled(context, promotion);
   context.tell({
     level: 'warning',
     kind: 'primary-lost',

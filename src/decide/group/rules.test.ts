@@ -149,6 +149,18 @@ const TESTS: Record<string, () => void> = {
     scene.report('n3', { ...down(true), state: 'removed', removal: 1 });
     expect(Object.keys(scene.decide().members)).toEqual(['n1', 'n2']);
   },
+  recall() {
+    const scene = new Quorum().lose();
+    const former = { incarnation: 1, replacedBy: 2 };
+    Object.assign(scene.member('n3'), { incarnation: 2, joined: false, former });
+    scene.promise('n2', '0/200').report('n3', { ...down(true), goalTerm: 2 });
+    expect(scene.wait(1_999).term).toBe(2);
+    expect(scene.decide(1)).toMatchObject({
+      term: 3,
+      promotion: { phase: 'promise', recalled: ['n3'] },
+      members: { n3: { incarnation: 1, joined: true } },
+    });
+  },
   promoted() {
     const scene = failover();
     scene.report('n2', { inRecovery: false, term: 1, goalTerm: 2 });
@@ -934,8 +946,12 @@ describe('an election on local storage', () => {
     it('waits while another voter may have commits from after the fork', () => {
       const scene = astray().promise('n2', '0/200');
       expect(scene.wait(2_000).promotion?.phase).toBe('promise');
-      scene.report('n3', { promised: { term: 2, timeline: 2, lsn: '0/300' } });
+      scene.report('n3', { ready: false, promised: { term: 2, timeline: 2, lsn: '0/300' } });
       expect(scene.wait(2_000).promotion?.phase).toBe('promise');
+      expect(scene.report('n3', { ready: true }).decide().promotion).toMatchObject({
+        candidate: 'n2',
+        catchUp: { upstream: { member: 'n3' }, timeline: 2, lsn: '0/300' },
+      });
     });
 
     it('waits if the old primary wrote on a recorded timeline instead', () => {

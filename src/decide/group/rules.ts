@@ -22,6 +22,7 @@ import { startRequested } from './maintenance.ts';
 import { operationRules } from './operations.ts';
 import { primaryDown, primarySilent, promoted, promotionFailed } from './promotion.ts';
 import { proven } from './proof.ts';
+import { recall } from './recall.ts';
 import { forgetReplaced, restoreInPlace } from './restore.ts';
 import { isSwitching } from './restore-goals.ts';
 import { primaryHung } from './stall.ts';
@@ -80,6 +81,8 @@ export const RULES: Rule[] = [
   { name: 'follow-upgrade', whilePaused: true, apply: followUpgrade },
   // Local storage: enough members have promised the term, so it is known who has the most WAL.
   { name: 'elect', whilePaused: true, apply: elect },
+  // The election does not end without a voter whose data were to be rewound or replaced.
+  { name: 'recall', whilePaused: true, apply: recall },
   // The candidate accepts writes in this term and becomes the primary.
   { name: 'promoted', whilePaused: true, apply: promoted },
   // The candidate crashed, failed or takes too long: another member, or the old primary, is tried.
@@ -158,6 +161,7 @@ const HAND_OVER_RULES: Rule[] = named(
   'amend',
   'forget',
   'elect',
+  'recall',
   'promoted',
   'promotion-failed',
   'joined',

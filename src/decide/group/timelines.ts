@@ -1,7 +1,12 @@
 /** The numbers of a group's timelines, and where each forks from its parent. */
 import { same } from '../../system/same.ts';
 import { isStray, lsnNumber, TIMELINES_KEPT, type Context, type Seen } from './context.ts';
-import type { GroupRecord, TimelineFork, WalPosition } from '../../model/record.ts';
+import type {
+  GroupRecord,
+  PromisedPosition,
+  TimelineFork,
+  WalPosition,
+} from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
 
 type Timelines = GroupRecord['timelines'];
@@ -56,6 +61,16 @@ export const forkBefore = (
   { timeline, lsn }: WalPosition,
 ): TimelineFork | undefined =>
   timelines.find((one) => one.timeline > timeline && lsnNumber(lsn) > lsnNumber(one.begin));
+
+/** Whether WAL that ends at `own` certainly can't be continued to `wanted`, which is further ahead. */
+export function cannotReach(
+  timelines: Timelines,
+  own: WalPosition,
+  wanted: PromisedPosition,
+): boolean {
+  const ancestors = wanted.forks ?? timelines.filter((one) => one.timeline === wanted.timeline);
+  return forkBefore(ancestors, own) !== undefined;
+}
 
 /** The highest timeline that was assigned or reported in this group. */
 export function newestTimeline(record: GroupRecord, seen: Readonly<Record<string, Seen>>): number {

@@ -289,7 +289,10 @@ function follow({ facts, member, term }: StepInput): Step {
   // acknowledge WAL that it does not have.
   if (facts.process === 'none') return facts.astray ? waiting : { do: 'start', as: 'standby' };
   if (facts.process === 'stopping') return finishStop;
-  if (facts.process !== 'ready') return waiting;
+  if (facts.process !== 'ready')
+    return data.standbySignal && facts.startedFor < member.restarts
+      ? { do: 'stop', mode: 'fast' }
+      : waiting;
   if (facts.inRecovery === false) return { do: 'stop', mode: 'fast', astray: true };
   if (facts.promotionAsked) return { do: 'stop', mode: 'immediate' };
   if (data.term !== term) return { do: 'mark-term' };

@@ -2,7 +2,7 @@
  * Specs, records and reports for tests. The default is a healthy group with the primary n1 and the
  * replicas n2 and n3.
  */
-import type { DecisionInput, Seen } from '../context.ts';
+import { Context, type DecisionInput, type Seen } from '../context.ts';
 import { decideGroup } from '../decide.ts';
 import { GROUP } from '../../../manifest/defaults.ts';
 import { acceptMaintenance } from '../maintenance.ts';
@@ -181,6 +181,10 @@ export class Scene {
       archive: this.archive,
       site: this.site,
     };
+  }
+
+  context(): Context {
+    return new Context(this.input(), this.record!);
   }
 
   report(name: string, patch: Partial<MemberReport>): this {

@@ -66,6 +66,7 @@ export const CHINESE_TITLES: Readonly<Record<string, string>> = {
   'member-joined': '已开始流复制',
   'member-moved': '改用新地址',
   'member-rebuild': '正在重建',
+  'member-recalled': '为选举保留数据',
   'member-reinitialize': '正在重建',
   'member-removed': '已移除成员',
   'member-start': '按要求启动',

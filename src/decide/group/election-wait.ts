@@ -1,0 +1,73 @@
+/** Says whom an election waits for, and why. It uses the reports only, so that the status can. */
+import { comparePositions, isStray } from './context.ts';
+import { acknowledgementsOf, isMajority } from './quorum.ts';
+import { hasUntriedData, isRecallable } from './recall.ts';
+import { cannotReach } from './timelines.ts';
+import type { GroupRecord, MemberRecord } from '../../model/record.ts';
+import type { MemberReport } from '../../model/report.ts';
+
+type Reports = (member: string) => MemberReport | null;
+
+/** Why the member has no usable data, as far as that is known. */
+function lackOfData(member: MemberRecord, report: MemberReport | null): string | null {
+  const { name, joined, incarnation } = member;
+  if (report === null) return `${name} does not answer`;
+  if (report.empty)
+    return `${name} has ${joined ? 'lost its data' : 'no complete data, since its repair needs a primary'}`;
+  if (isRecallable(member, report)) return null;
+  if (report.incarnation > 0 && report.incarnation !== incarnation)
+    return `${name} has outdated data, and new ones need a primary`;
+  if (hasUntriedData(member, report)) return `the new data of ${name} are not consistent yet`;
+  return report.error === null ? null : `${name} fails (${report.error.message})`;
+}
+
+/** Why no replica takes over from a primary that is lost: one clause for each. */
+export const whyNoSuccessor = ({ members, primary }: GroupRecord, reportOf: Reports): string[] =>
+  Object.values(members)
+    .filter(({ name, role }) => name !== primary && role === 'replica')
+    .flatMap((member) => lackOfData(member, reportOf(member.name)) ?? []);
+
+/** What the election of a group with voters still needs. */
+export function electionWait(record: GroupRecord, reportOf: Reports): string {
+  const { term, voters, voterChange, members, timelines } = record;
+  const promises = Object.values(members).flatMap(({ name, role, joined, incarnation }) => {
+    const report = reportOf(name);
+    const counts = joined && report?.incarnation === incarnation && report.promised?.term === term;
+    return counts && role !== 'standby' && !report.promised!.astray
+      ? [{ name, role, position: report.promised! }]
+      : [];
+  });
+  const promised = promises.map(({ name }) => name);
+  const others = (names: readonly string[]): string =>
+    names
+      .filter((name) => !promised.includes(name))
+      .map(
+        (name) =>
+          lackOfData(members[name]!, reportOf(name)) ??
+          (reportOf(name)?.promised?.astray
+            ? `${name} was promoted by hand`
+            : `${name} has not promised yet`),
+      )
+      .join(', and ');
+  const sets = [voters, voterChange?.to ?? voters];
+  const short = sets.find((set) => !isMajority(set, promised));
+  if (short !== undefined) {
+    const needed = short.length - acknowledgementsOf(short.length);
+    const soFar = promised.filter((name) => short.includes(name)).join(', ') || 'none';
+    return `${needed} of the voters ${short.join(', ')} must promise (so far: ${soFar}); ${others(short)}; without a majority nobody may be promoted`;
+  }
+  const absent = others([...new Set(sets.flat())]);
+  const [best] = promises
+    .filter(({ position }) => !isStray(timelines, position.timeline))
+    .toSorted((a, b) => comparePositions(b.position, a.position));
+  const isHopeless =
+    best !== undefined &&
+    promises.every(
+      ({ role, position }) => role !== 'replica' || cannotReach(timelines, position, best.position),
+    );
+  if (isHopeless)
+    return `it waits for a replica that can continue from the WAL of ${best.name}${absent === '' ? '' : `; ${absent}`}`;
+  return absent === ''
+    ? 'all voters have promised, and the new primary is being chosen'
+    : `it waits a limited time for the other voters, which may have more WAL or still accept writes; ${absent}`;
+}

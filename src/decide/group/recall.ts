@@ -1,0 +1,122 @@
+/**
+ * Lets voters whose repair is not complete take part in an election. A repair needs a primary, so
+ * without them a majority could wait forever.
+ *
+ * Data that await a rewind or a copy have all WAL that their member has acknowledged, as long as the
+ * repair has not begun. *Recalling* them takes the order back. The member is then like one that was
+ * absent: its promise counts, its WAL loses against any on a later timeline, and it is repaired
+ * after the election unless it has won. New data count once they are consistent, because they then
+ * have all that their source had, and that includes all that the old data have acknowledged.
+ */
+import { candidates, isMember, mayBePromoted, type Context } from './context.ts';
+import { finish } from './finish.ts';
+import { NO_TERM } from './quorum.ts';
+import { startRepair } from './proof.ts';
+import { hasSeveralDisks, voterSets } from './witnesses.ts';
+import type { MemberRecord, Promotion } from '../../model/record.ts';
+import type { MemberReport } from '../../model/report.ts';
+
+/** How long an election tries to do without data that await their repair. */
+const RECALL_AFTER_MS = 2_000;
+/** How long a failover waits for a replica that runs, before it begins without one. */
+const REPLICA_MS = 5_000;
+
+/** Whether the member still has the data that it is to give up, and these may vote. */
+export const isRecallable = (
+  { joined, former, incarnation }: MemberRecord,
+  report: MemberReport | null,
+): boolean =>
+  !joined && former?.replacedBy === incarnation && former.incarnation === report?.incarnation;
+
+/** Whether the member has new data, but has not been seen to stream with them. */
+export const hasUntriedData = (member: MemberRecord, report: MemberReport | null): boolean =>
+  !member.joined && member.incarnation === report?.incarnation;
+
+/**
+ * The likely successor of a primary that is lost; undefined if a failover has no prospect. An
+ * election needs no running replica, and some replicas can't run before there is a primary again.
+ */
+export function successor(context: Context): string | undefined {
+  const [running] = candidates(context);
+  if (running !== undefined || !hasSeveralDisks(context)) return running;
+  const { members, primary, term, voters } = context.record;
+  const found = Object.values(members).find((member) => {
+    const { name, role, incarnation } = member;
+    const report = context.report(name);
+    return (
+      name !== primary &&
+      role === 'replica' &&
+      (isMember(context, name) || voters.includes(name)) &&
+      mayBePromoted(context, name) &&
+      report !== null &&
+      (report.pid === null || report.ready) &&
+      (report.incarnation === incarnation || isRecallable(member, report))
+    );
+  });
+  const waited = context.heldFor(`successor:${term}`, found !== undefined);
+  return waited >= REPLICA_MS ? found?.name : undefined;
+}
+
+/** The rule. It is tried when `elect` has come to no result. */
+export function recall(context: Context): boolean {
+  const { promotion, term, members } = context.record;
+  if (promotion?.phase !== 'promise') return false;
+  const isDue = context.heldFor(`recall:${term}`, true) >= RECALL_AFTER_MS;
+  const voters = new Set(voterSets(context).flat());
+  // Under the goal `promise` of this term, an agent has ended any repair, and begins none.
+  const found = Object.values(members).filter((member) => {
+    const report = context.report(member.name);
+    return (
+      voters.has(member.name) &&
+      isRecallable(member, report) &&
+      report?.goalTerm === term &&
+      report.pid === null
+    );
+  });
+  if (!isDue || found.length === 0) return false;
+  for (const member of found) takeBack(context, member);
+  // They promise again, because an agent judges its data by their incarnation in the record.
+  const recalled = [...(promotion.recalled ?? []), ...found.map(({ name }) => name)];
+  context.change({ term: term + 1, promotion: { ...promotion, recalled } });
+  return true;
+}
+
+function takeBack(context: Context, { former, ...member }: MemberRecord): void {
+  const { members, operation } = context.record;
+  const { name } = member;
+  const kept = { ...member, incarnation: former!.incarnation, joined: true, provenIn: NO_TERM };
+  context.change({ members: { ...members, [name]: kept } });
+  context.tell({
+    level: 'info',
+    kind: 'member-recalled',
+    member: name,
+    message: `the election needs the vote of ${name}, which keeps its data until there is a primary again`,
+  });
+  if (operation?.kind === 'reclone' && operation.current === name)
+    finish(context, false, `${name} keeps its data for now, because the election needs its vote`);
+}
+
+/** At the end of an election, orders the repairs again that were taken back for it. */
+export function repairRecalled(context: Context, { recalled = [] }: Promotion): void {
+  const { primary, members } = context.record;
+  for (const name of recalled)
+    if (name !== primary && members[name]?.joined === true) startRepair(context, name);
+}
+
+/**
+ * Whether the new data of a member count in the present election, although it has not been seen to
+ * stream. A server answers only when they are consistent, and a logger has WAL only from streaming.
+ * While a member is damaged, others may be copied from one that lags.
+ */
+export function joinsByPromise(context: Context, member: MemberRecord): boolean {
+  const { promotion, term, members } = context.record;
+  const report = context.report(member.name);
+  return (
+    promotion?.phase === 'promise' &&
+    hasUntriedData(member, report) &&
+    report?.promised?.term === term &&
+    report.promised.lsn !== '0/0' &&
+    report.ready &&
+    Object.values(members).every(({ damaged }) => damaged === undefined)
+  );
+}
