@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import type { MajorOutcome } from '../src/control/operate/major-upgrade.ts';
-import { needingBuilds } from '../src/engine/testing/full-builds.ts';
+import { lacksColumnVersions, needingBuilds } from '../src/engine/testing/full-builds.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { targetsOf } from './support/connect.ts';
@@ -65,10 +65,10 @@ describe.skipIf(quorum.skip)(`${quorum.name}`, () => {
   });
   afterAll(() => cluster?.destroy());
 
-  async function expectRefusal(args: string[], words: string): Promise<void> {
+  async function expectRefusal(args: string[], words: string | RegExp): Promise<void> {
     const { term } = await cluster.group();
     const { code, stderr } = await cluster.cli(...args);
-    expect(stderr).toContain(words);
+    expect(stderr).toMatch(words);
     expect(code).not.toBe(0);
     expect(await cluster.group()).toMatchObject({ term, major: 15, operation: null });
   }
@@ -87,6 +87,29 @@ describe.skipIf(quorum.skip)(`${quorum.name}`, () => {
     await expectRefusal(UPGRADE, '--accept-loss');
     await ask("select pg_drop_replication_slot('feed')");
     expect((await cluster.primary()).pid).toBe(pid);
+  });
+
+  test('refuses a release that is too old for composite values', async ({ skip }) => {
+    skip(!(await lacksColumnVersions()), 'needs PostgreSQL 15.20 or later, and 18.6 or earlier');
+    await ask('create type address as (zip int); create table customers (home address)');
+    await expectRefusal(UPGRADE, /public\.customers\.home in postgres: .* PostgreSQL 18\.7/);
+    await ask('drop table customers');
+  });
+
+  test('asks for --will-reindex if searches in an ICU database would miss rows', async () => {
+    const schema = `create extension pg_trgm;
+      create table notes (x text collate "C" unique, words tsvector);
+      create index by_word on notes using gin (to_tsvector('simple', x));
+      create index by_trigram on notes using gin (x gin_trgm_ops)`;
+    await ask("create database icu template template0 locale_provider icu icu_locale 'de'");
+    await ask('create database libc');
+    for (const database of ['icu', 'libc'])
+      await cluster.must('sql', '--db', database, '-c', schema);
+    await expectRefusal(
+      UPGRADE,
+      /: column public.notes.words in icu, index public.by_trigram in icu, index public.by_word in icu\. [^]*--will-reindex/,
+    );
+    await ask('drop database icu');
   });
 
   longTest('rehearses without stopping anything', async () => {

@@ -8,6 +8,7 @@ import {
   type MajorOutcome,
 } from '../control/operate/major-upgrade.ts';
 import type { StatusDocument } from '../model/api.ts';
+import { REINDEX_NOTE } from '../model/upgrade.ts';
 import { confirmer } from './confirm.ts';
 import type { Context } from './context.ts';
 
@@ -44,7 +45,8 @@ function rehearsed({ groups }: MajorOutcome): string {
       ({ name, ms }) => `  ${seconds(ms).padStart(8)}  ${name}\n`,
     );
     const said = notes.map(
-      ({ message, loses }) => `  - ${message}${loses ? ' (needs --accept-loss)' : ''}\n`,
+      ({ code, message, loses }) =>
+        `  - ${message}${loses ? ' (needs --accept-loss)' : code === REINDEX_NOTE ? ' (needs --will-reindex)' : ''}\n`,
     );
     return `A copy of group ${group} was upgraded from PostgreSQL ${from} to ${to}.
 Clients will wait for about ${seconds(rehearsal?.pauseMs ?? 0)}:\n\n${steps.join('')}${said.length === 0 ? '' : `\n${said.join('')}`}`;

@@ -8,7 +8,18 @@ import type {
   BuildSource,
   Locale,
 } from '../model/build.ts';
-import { boolean, list, number, objectOf, oneOf, text, textOrNull, texts, word } from './schema.ts';
+import {
+  boolean,
+  list,
+  number,
+  objectOf,
+  oneOf,
+  optional,
+  text,
+  textOrNull,
+  texts,
+  word,
+} from './schema.ts';
 
 const locale = { provider: oneOf('libc', 'icu'), locale: text };
 
@@ -33,4 +44,5 @@ export const build = objectOf<Build>({
   icu: textOrNull,
   openssl: textOrNull,
   locales: buildLocales,
+  processor: optional(text),
 });

@@ -56,6 +56,8 @@ export interface Build {
   openssl: string | null;
   /** The locales of the question. */
   locales: BuildLocale[];
+  /** The host's processor, such as `x64` or `arm64`. Agents of 0.2.0 do not report it. */
+  processor?: string;
 }
 
 /** Something that a database system uses. */
@@ -104,6 +106,7 @@ export interface BuildFinding {
     | 'locale-missing'
     | 'collation-version'
     | 'collation-stale'
+    | 'processor'
     | 'not-read';
   message: string;
   hint: string;

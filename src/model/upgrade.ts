@@ -14,6 +14,11 @@ export interface UpgradeNote {
   loses?: true;
 }
 
+/** The code of the note for which an upgrade needs `--will-reindex`. */
+export const REINDEX_NOTE = 'reindex';
+/** The code of a warning that pg_upgrade itself has given. */
+export const WARNING_NOTE = 'pg-upgrade-warning';
+
 /** What a rehearsal has measured. */
 export interface Rehearsal {
   /** The steps for which clients would wait, in order. */

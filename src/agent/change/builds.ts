@@ -6,6 +6,7 @@ import { newMembers } from '../../decide/cluster/ports.ts';
 import {
   joinVerdicts,
   judgeBuild,
+  judgeProcessor,
   requireFit,
   type JudgeOptions,
 } from '../../engine/builds/judge.ts';
@@ -184,6 +185,11 @@ async function judgeMove(check: Check, { group, purpose, hosts }: Move): Promise
     others.map(async ({ host, old }): Promise<[string, BuildVerdict]> => {
       const { build } = (await ask(check, host, wanted, question)) ?? lost(host);
       const verdict = judgeBuild(needs, build, options);
+      if (purpose === 'join' && old !== null) {
+        const { obstacles, warnings } = judgeProcessor(needs, build, old.build, options);
+        verdict.obstacles.push(...obstacles);
+        verdict.warnings.push(...warnings);
+      }
       const usesIcu = needs.collations.some(({ provider }) => provider === 'icu');
       if (purpose === 'join' && !usesIcu && old !== null && old.build.icu !== build.icu)
         verdict.warnings.push({

@@ -13,7 +13,7 @@ export const define: Define = (command) => {
     .option('--bin <folder>', "with --major: the new version's programs on every host")
     .option('--rehearse', 'with --major: upgrade a copy, and forecast the pause')
     .option('-j, --jobs <number>', "with --major: pg_upgrade's processes", asJobs)
-    .option('--will-reindex', 'with --major: accept another sort order, and reindex afterwards')
+    .option('--will-reindex', 'with --major: accept indexes that you must rebuild afterwards')
     .option('--rollback', 'return to the data from before the last major upgrade')
     .option('--accept-loss', "give up what --major can't carry over, or what --rollback drops")
     .option('--discard', 'delete the data that major upgrades and restores have kept')

@@ -7,12 +7,14 @@ import { requireRelease } from '../../contract/release.ts';
 import { unhealthy } from '../../decide/cluster/health.ts';
 import { groupAmong } from '../../decide/cluster/names.ts';
 import { manifestLags, whyNoUpgrade } from '../../decide/cluster/restore.ts';
+import { joinVerdicts, judgeProcessor, requireFit } from '../../engine/builds/judge.ts';
 import { readNeeds } from '../../engine/builds/needs.ts';
 import { SqlSession } from '../../engine/sql.ts';
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
+import type { BuildVerdict } from '../../model/build.ts';
 import type { PreparedData, RestoreAction, RestoreStatus } from '../../model/restore.ts';
 import type { EngineSpec } from '../../model/spec.ts';
-import type { UpgradedData } from '../../model/upgrade.ts';
+import { REINDEX_NOTE, WARNING_NOTE, type UpgradedData } from '../../model/upgrade.ts';
 import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
 import { same } from '../../system/same.ts';
 import { checkBuilds } from '../builds/check.ts';
@@ -180,6 +182,13 @@ async function check(
   control.progress.step(`check the hosts of group ${name}`);
   const { agent } = await fetchLogins(control, cluster);
   const primary = members.find(({ role }) => role === 'primary')!;
+  // Earlier agents do not check the data for what the new version would misread.
+  const { agents } = await cluster.status();
+  requireRelease(
+    agents.filter((one) => one.host === primary.host),
+    '0.3.0',
+    'a major upgrade',
+  );
   const { address: host, port } = await bySocket(control, cluster.name, name, primary);
   const needs = await readNeeds(
     (database) => new SqlSession({ host, port, ...agent, database, connectTimeoutMs: CONNECT_MS }),
@@ -187,16 +196,26 @@ async function check(
   // The hosts of loggers run no server, but their agents look for the engine as well.
   const hosts = members.map((one) => one.host);
   const judging = { purpose: 'upgrade', willReindex, reindexOption: '--will-reindex' } as const;
-  const { warnings } = await checkBuilds(cluster, { needs, engine, hosts, ...judging }).catch(
-    (cause: unknown) => {
-      if (!hasCode(cause, 'engine-missing')) throw cause;
-      const message = toReport(cause).message.replace('the manifest requires', '--major asks for');
-      throw new PgorbitError('engine-missing', message, {
-        hint: `run \`pgorbit engine install ${engine.version}\` on every host, or name the folder of such a build with --bin; \`pgorbit engine ls\` lists them`,
-        cause,
-      });
-    },
-  );
+  const { builds, warnings } = await checkBuilds(cluster, {
+    needs,
+    engine,
+    hosts,
+    ...judging,
+  }).catch((cause: unknown) => {
+    if (!hasCode(cause, 'engine-missing')) throw cause;
+    const message = toReport(cause).message.replace('the manifest requires', '--major asks for');
+    throw new PgorbitError('engine-missing', message, {
+      hint: `run \`pgorbit engine install ${engine.version}\` on every host, or name the folder of such a build with --bin; \`pgorbit engine ls\` lists them`,
+      cause,
+    });
+  });
+  const processors = members
+    .filter(({ role }) => role !== 'logger')
+    .map(({ host: one }): [string, BuildVerdict] => [
+      one,
+      judgeProcessor(needs, builds.get(one)!, builds.get(primary.host)!, judging),
+    ]);
+  warnings.push(...requireFit(joinVerdicts(new Map(processors))));
   for (const { message, hint } of warnings) control.progress.warn(`${message} (${hint})`);
 }
 
@@ -222,7 +241,13 @@ function approve({ progress }: Control, { upgrade }: PreparedData, options: Majo
       `nothing was upgraded, because this can't be carried over:${lost.join('')}`,
       { hint: 'run the command again with --accept-loss to upgrade all the same' },
     );
-  for (const { message, loses } of notes) progress[loses ? 'warn' : 'note'](message);
+  const stale = notes.find(({ code }) => code === REINDEX_NOTE);
+  if (stale !== undefined && options.willReindex !== true)
+    throw new PgorbitError('unsafe', `nothing was upgraded, because ${stale.message}`, {
+      hint: 'run the command again with --will-reindex to upgrade all the same',
+    });
+  for (const { code, message, loses } of notes)
+    progress[loses || code === REINDEX_NOTE || code === WARNING_NOTE ? 'warn' : 'note'](message);
 }
 
 const ask = (

@@ -58,6 +58,7 @@ export async function describeBuild(
     libraries: [...libraries.filter(works).sort(), ...files.flat()],
     ...options,
     locales,
+    processor: process.arch,
   };
 }
 

@@ -1,6 +1,12 @@
 import { expect, it } from 'vitest';
 import type { Build, CollationNeed, Needs } from '../../model/build.ts';
-import { joinVerdicts, judgeBuild, requireFit, type JudgeOptions } from './judge.ts';
+import {
+  joinVerdicts,
+  judgeBuild,
+  judgeProcessor,
+  requireFit,
+  type JudgeOptions,
+} from './judge.ts';
 import { librariesIn } from './needs.ts';
 
 const BUILD: Build = {
@@ -102,4 +108,29 @@ it('names each obstacle once, with its hosts', () => {
 it('reads lists of libraries', () => {
   expect(librariesIn('a,"b, c" , $libdir/d.so, /e/f.so')).toEqual(['a', 'b, c', 'd', '/e/f.so']);
   expect(librariesIn('""')).toEqual([]);
+});
+
+it('refuses another processor only where an index of pg_trgm would suffer', () => {
+  const extensions = [{ name: 'pg_trgm', version: '1.6', database: 'shop' }];
+  const judged = (
+    needs: Partial<Needs>,
+    options: JudgeOptions,
+    primary: Partial<Build>,
+  ): string => {
+    const { obstacles, warnings } = judgeProcessor(
+      { ...NONE, major: 17, extensions, ...needs },
+      { ...BUILD, processor: 'arm64' },
+      { ...BUILD, ...primary },
+      options,
+    );
+    return obstacles.length > 0 ? 'refused' : warnings.length > 0 ? 'warned' : 'fits';
+  };
+  const x64 = { processor: 'x64' };
+  expect(judged({}, { purpose: 'join', willReindex: true }, x64)).toBe('refused');
+  expect(judged({ extensions: [] }, { purpose: 'join' }, x64)).toBe('warned');
+  expect(judged({ major: 18 }, { purpose: 'join' }, x64)).toBe('fits');
+  expect(judged({}, { purpose: 'join' }, { processor: 'arm64' })).toBe('fits');
+  expect(judged({}, { purpose: 'join' }, {})).toBe('fits');
+  expect(judged({}, { purpose: 'upgrade' }, x64)).toBe('refused');
+  expect(judged({}, { purpose: 'upgrade', willReindex: true }, x64)).toBe('warned');
 });

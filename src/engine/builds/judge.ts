@@ -53,6 +53,35 @@ export function judgeBuild(needs: Needs, build: Build, options: JudgeOptions): B
   return { obstacles: those(true), warnings: those(false) };
 }
 
+/** The first version whose data record whether `char` has a sign, on which pg_trgm's order depends. */
+const KNOWS_CHAR_SIGN = 18;
+
+/** Compares the processor of a host with that of the primary. An unknown one is not judged. */
+export function judgeProcessor(
+  needs: Needs,
+  { processor, major }: Build,
+  primary: Build,
+  { purpose, willReindex = false }: JudgeOptions,
+): BuildVerdict {
+  const differs = processor && primary.processor && processor !== primary.processor;
+  if (!differs || needs.major >= KNOWS_CHAR_SIGN) return { obstacles: [], warnings: [] };
+  const users = needs.extensions.filter(({ name }) => name === 'pg_trgm');
+  const canMend = purpose === 'upgrade' && major >= KNOWS_CHAR_SIGN;
+  const found: BuildFinding = {
+    code: 'processor',
+    message: `the processor is ${processor}, but the primary's is ${primary.processor}: before PostgreSQL ${KNOWS_CHAR_SIGN}, an index of pg_trgm that one has written gives wrong results on the other${users.length === 0 ? '' : `, and pg_trgm is installed in ${databasesOf(users)}`}`,
+    hint:
+      users.length === 0
+        ? 'do not use pg_trgm while the processors differ'
+        : canMend
+          ? 'upgrade with --will-reindex, and rebuild these indexes afterwards'
+          : `use hosts with one kind of processor, or PostgreSQL ${KNOWS_CHAR_SIGN}`,
+  };
+  return users.length === 0 || (canMend && willReindex)
+    ? { obstacles: [], warnings: [found] }
+    : { obstacles: [found], warnings: [] };
+}
+
 /** The items with equal keys, in the order of their first appearance. */
 function grouped<T>(items: readonly T[], key: (item: T) => string): [T, ...T[]][] {
   const groups = new Map<string, [T, ...T[]]>();

@@ -1,6 +1,7 @@
 /** Builds of PostgreSQL with all programs, which the tests of major upgrades need. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { knowsColumnVersions } from '../upgrade/catalogs.ts';
 
 /** The folder of the programs: the value of PGORBIT_POSTGRES_<major>, or that of Debian's layout. */
 export function fullBuild(major: number): string | null {
@@ -15,3 +16,8 @@ export function needingBuilds(name: string, ...majors: number[]): { name: string
     ? { name, skip: false }
     : { name: `${name} (skipped: PGORBIT_POSTGRES_${missing} names no full build)`, skip: true };
 }
+
+/** Whether the build of 18 lacks the option pg_attver, which that of 15 has. */
+export const lacksColumnVersions = async (): Promise<boolean> =>
+  (await knowsColumnVersions({ bin: fullBuild(15)! })) &&
+  !(await knowsColumnVersions({ bin: fullBuild(18)! }));

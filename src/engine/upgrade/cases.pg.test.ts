@@ -1,8 +1,9 @@
+import { appendFile } from 'node:fs/promises';
 import { basename } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { commandOf, parentOf, sendSignal } from '../../system/proc.ts';
 import { run } from '../../system/programs.ts';
-import { needingBuilds } from '../testing/full-builds.ts';
+import { lacksColumnVersions, needingBuilds } from '../testing/full-builds.ts';
 import { endUpgradeProcesses, upgradeProcesses } from './processes.ts';
 import { contentsOf, fill, write } from './testing/contents.ts';
 import { TestPrimary } from './testing/primary.ts';
@@ -32,6 +33,38 @@ describe.skipIf(from15.skip)(`${from15.name}`, () => {
     await primary.sql('create view gone as select buffers_backend from pg_stat_bgwriter');
     await expect(primary.upgrade(18, { job: { rehearse: true, clones: true } })).rejects.toThrow(
       /VIEW gone.*\n.*buffers_backend/,
+    );
+  });
+
+  it('names a rule that the new version refuses, but none that merely cannot match', async () => {
+    const primary = await open(15);
+    const file = String((await primary.sql('show hba_file'))[0]!['hba_file']);
+    await appendFile(file, 'hostssl all all ::1/128 md5\nhost all all ::1/128 abolished\n');
+    await expect(primary.upgrade(18)).rejects.toThrow(
+      /:\n  - pg_hba.conf, line \d+: invalid authentication method "abolished".*$/,
+    );
+  });
+
+  it('finds composite values, also nested ones and those of the last moment', async ({ skip }) => {
+    skip(!(await lacksColumnVersions()), 'needs PostgreSQL 15.20 or later, and 18.6 or earlier');
+    const primary = await open(15);
+    await primary.sql(
+      'create type pair as (a int, b int)',
+      'create domain checked as pair',
+      'create type span as range (subtype = pair)',
+      'create table plain (a int, b int)',
+      'create view shown as select plain from plain',
+    );
+    const whenPrepared = async (): Promise<void> => {
+      await primary.sql(
+        'create table t (list checked[], spans span_multirange, whole plain, n int)',
+        'create index i on plain ((row(a, b)::pair))',
+        'create materialized view m as select plain from plain',
+      );
+      await primary.stop();
+    };
+    await expect(primary.upgrade(18, { whenPrepared })).rejects.toThrow(
+      `values in ${['i."row"', 'm.plain', 't.list', 't.spans', 't.whole'].map((one) => `public.${one} in postgres`).join(', ')}:`,
     );
   });
 

@@ -1,14 +1,16 @@
 /** Removes from the old side's catalogs what would make the restore of the schema fail. */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { refusal, versionObstacles } from './findings.ts';
 import type { Build } from './job.ts';
 import { ScratchServer, type ServerPlan } from './server.ts';
-import { DATABASE_NAMES, OWN_OBJECTS, PATIENT } from './survey.ts';
+import { DATABASE_NAMES, OWN_OBJECTS, PATIENT, VERSIONED_VALUES } from './survey.ts';
 
 /**
  * Since 15.20 and the releases of the same day, PostgreSQL gives each new column this option. An
- * earlier pg_dump takes it for one of the user, and its server then refuses the table. Columns from
- * before that release have none, so it can be left out.
+ * earlier pg_dump takes it for one of the user, and its server then refuses the table. It can be
+ * left out unless composite values are stored: they contain it, and a release that knows it refuses
+ * to read them if their type has another.
  */
 const COLUMN_VERSION = 'pg_attver';
 
@@ -40,13 +42,15 @@ export interface Edits {
   disowns: readonly string[];
 }
 
-export async function editCatalogs(plan: ServerPlan, edits: Edits): Promise<void> {
+/** @param next the new build */
+export async function editCatalogs(plan: ServerPlan, edits: Edits, next: Build): Promise<void> {
   if (!edits.dropsColumnVersions && edits.disowns.length === 0) return;
   const server = await ScratchServer.start(plan, ['-b']);
   await server.ready();
   const databases = await server.session('template1', (sql) =>
     sql.query<{ name: string }>(DATABASE_NAMES, [], PATIENT),
   );
+  const stored: { name: string; versionedValues: string[] }[] = [];
   for (const { name } of databases) {
     const statements = [
       ...(edits.dropsColumnVersions ? [DROP_COLUMN_VERSIONS] : []),
@@ -56,6 +60,11 @@ export async function editCatalogs(plan: ServerPlan, edits: Edits): Promise<void
     await server.session(name, async (sql) => {
       const ask = <T extends object>(text: string, ...values: string[]): Promise<T[]> =>
         sql.query<T>(text, values, PATIENT);
+      // Such a column may have been created since the check.
+      if (edits.dropsColumnVersions) {
+        const columns = await ask<{ name: string }>(VERSIONED_VALUES);
+        stored.push({ name, versionedValues: columns.map((one) => one.name) });
+      }
       // pg_upgrade refuses a slot with a transaction to decode. These are none of its consumer's.
       const consumed: string[] = [];
       for (const slot of await ask<{ name: string }>(LOGICAL_SLOTS))
@@ -67,4 +76,6 @@ export async function editCatalogs(plan: ServerPlan, edits: Edits): Promise<void
     });
   }
   await server.stop();
+  const obstacles = versionObstacles(stored, next.major);
+  if (obstacles.length > 0) throw refusal(obstacles, next.version);
 }

@@ -1,7 +1,7 @@
 /** Checks whether a running primary can be upgraded, and creates the new database system. */
 import { lstat, statfs } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import type { UpgradedData } from '../../model/upgrade.ts';
+import { WARNING_NOTE, type UpgradedData } from '../../model/upgrade.ts';
 import { readControlFile } from '../control.ts';
 import { knowsColumnVersions, type Edits } from './catalogs.ts';
 import {
@@ -10,6 +10,7 @@ import {
   notesOf,
   refusal,
   roomObstacles,
+  versionObstacles,
   type Circumstances,
 } from './findings.ts';
 import type { Progress, Site, UpgradeJob } from './job.ts';
@@ -18,6 +19,7 @@ import {
   configureSystem,
   createSystem,
   initdbOptions,
+  refusedRules,
   refusedSettings,
   settingLines,
 } from './new-system.ts';
@@ -52,24 +54,27 @@ export async function checkUpgrade(
   const twin = copies || job.storageHost !== undefined;
   const { bavail, bsize } = await statfs(site.top);
   const room = job.storageHost ?? { free: bavail * bsize, folder: dirname(dirname(dataDir)) };
-  const dropsColumnVersions = !(await knowsColumnVersions(build));
+  const dropsColumnVersions =
+    (await knowsColumnVersions(running)) && !(await knowsColumnVersions(build));
   const circumstances: Circumstances = {
     oldMajor: running.major,
     newMajor: build.major,
     copies,
     twin,
-    isOlderRelease: dropsColumnVersions && (await knowsColumnVersions(running)),
+    isOlderRelease: dropsColumnVersions,
     room,
   };
   const obstacles = [
     ...roomObstacles(survey, circumstances),
     ...dataObstacles(survey, circumstances),
+    ...(dropsColumnVersions ? versionObstacles(survey.databases, build.major) : []),
   ];
   if (room.free < LEAST_ROOM) throw refusal(obstacles, build.version);
 
   tell({ doing: `create a database system of PostgreSQL ${build.version}`, detail: '' });
   const control = await readControlFile(dataDir);
   await createSystem(build, site, initdbOptions(survey, control, build.major));
+  obstacles.push(...(await refusedRules(build, site, survey.hbaFile)));
   const refused = await refusedSettings(job, survey, site);
   obstacles.push(...refused.obstacles);
   await configureSystem(job, survey, site, refused.names);
@@ -77,7 +82,8 @@ export async function checkUpgrade(
   await isolate(site.new, build.major, settingLines(Object.fromEntries(altered)));
 
   tell({ doing: 'run pg_upgrade --check', detail: '' });
-  const failed = await liveCheck(job, survey, site);
+  const warnings: string[] = [];
+  const failed = await liveCheck(job, survey, site, (text) => warnings.push(text));
   const isKnown =
     survey.preparedTransactions.length > 0 && failed?.text.includes('prepared transactions');
   if (failed !== null && !isKnown) obstacles.push(failed);
@@ -85,7 +91,10 @@ export async function checkUpgrade(
 
   const { systemIdentifier } = await readControlFile(site.new);
   const disowns = survey.databases.filter((one) => one.usesOwnObjects).map(({ name }) => name);
-  const notes = notesOf(survey, circumstances);
+  const notes = [
+    ...notesOf(survey, circumstances),
+    ...warnings.map((message) => ({ code: WARNING_NOTE, message })),
+  ];
   return {
     survey,
     copies,

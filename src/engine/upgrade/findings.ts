@@ -1,9 +1,9 @@
 /** Judges the survey of a primary: what prevents an upgrade, and what a person should know. Pure. */
-import type { UpgradeNote } from '../../model/upgrade.ts';
+import { REINDEX_NOTE, type UpgradeNote } from '../../model/upgrade.ts';
 import { KEEPS_STATISTICS } from '../../model/versions.ts';
 import { PgorbitError, type ErrorCode } from '../../system/errors.ts';
 import { firstOf } from '../../system/first-of.ts';
-import { CARRIES_LOGICAL, type Slot, type Survey } from './survey.ts';
+import { CARRIES_LOGICAL, type Database, type Slot, type Survey } from './survey.ts';
 
 export interface Obstacle {
   code: ErrorCode;
@@ -81,6 +81,25 @@ export function dataObstacles(survey: Survey, { oldMajor }: Circumstances): Obst
   ].map((text) => ({ code: 'unsafe', text }));
 }
 
+/** The names that `pick` returns, each after that of its database. */
+const inDatabases = <T extends Pick<Database, 'name'>>(
+  databases: readonly T[],
+  pick: (database: T) => string[],
+): string[] => databases.flatMap((one) => pick(one).map((name) => `${name} in ${one.name}`));
+
+/** For a new release that does not know the versions of columns (catalogs.ts). */
+export function versionObstacles(
+  databases: readonly Pick<Database, 'name' | 'versionedValues'>[],
+  newMajor: number,
+): Obstacle[] {
+  const needed = newMajor === 18 ? '18.7' : `a release of ${newMajor} from November 2026`;
+  return about(
+    inDatabases(databases, ({ versionedValues }) => versionedValues),
+    (names) =>
+      `this release is too old for the composite values in ${names}: it lacks the option pg_attver, without which later releases can't read them. Install PostgreSQL ${needed} or later`,
+  ).map((text) => ({ code: 'unsafe', text }));
+}
+
 export function notesOf(
   survey: Survey,
   { oldMajor, newMajor, twin, isOlderRelease }: Circumstances,
@@ -91,6 +110,14 @@ export function notesOf(
   const notes = (code: string, messages: string[], loses = false): UpgradeNote[] =>
     messages.map((message) => ({ code, message, ...(loses && { loses }) }));
   return [
+    ...notes(
+      REINDEX_NOTE,
+      about(
+        inDatabases(databases, ({ textSearch }) => textSearch),
+        (names) =>
+          `PostgreSQL ${newMajor} splits and folds text by the ICU or builtin locale of a database, so searches can miss rows: ${names}. Afterwards, compute such columns again, and run REINDEX DATABASE in these databases`,
+      ),
+    ),
     ...notes(
       'logical-slots',
       about(

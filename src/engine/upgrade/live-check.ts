@@ -23,6 +23,7 @@ export async function liveCheck(
   job: UpgradeJob,
   survey: Survey,
   site: Site,
+  onWarning: (text: string) => void,
 ): Promise<Obstacle | null> {
   const { socketDir, port } = job.primary;
   await makeStandIn(job, survey, site.old);
@@ -39,7 +40,9 @@ export async function liveCheck(
       job,
       site,
       installUser,
-      options: ['--check', `--old-port=${PORTS.relay}`],
+      // Without --retain, it deletes the files to which its warnings refer.
+      options: ['--check', '--retain', `--old-port=${PORTS.relay}`],
+      onWarning,
       environment: { PGPASSFILE: passfile },
       // The locations of tablespaces in the data directory are relative paths.
       cwd: site.old,
@@ -47,6 +50,7 @@ export async function liveCheck(
   } finally {
     relay.close();
     await rm(passfile);
+    await rm(join(site.new, 'pg_upgrade_output.d'), { recursive: true, force: true });
   }
 }
 

@@ -54,6 +54,28 @@ export async function createSystem(build: Build, site: Site, options: string[]):
   });
 }
 
+/** A rule that "cannot match", such as hostssl without SSL, does not keep a server from starting. */
+const RULE_ERRORS = `copy (select 'refused: ' || format('line %s: %s', line_number, error)
+  from pg_hba_file_rules where coalesce(error !~ 'cannot match', type is null)
+  union all select 'all rules were ' || 'read') to stdout`.replaceAll('\n', ' ');
+
+/** Lets the new version read the primary's access rules. It would not start with an invalid one. */
+export async function refusedRules({ bin }: Build, site: Site, file: string): Promise<Obstacle[]> {
+  const server = run(
+    join(bin, 'postgres'),
+    ['--single', '-F', '-D', site.new, '-c', `hba_file=${file}`, 'template1'],
+    { cwd: site.run, env: cleanEnvironment() },
+  );
+  server.child.stdin?.on('error', () => undefined).end(`${RULE_ERRORS}\n`);
+  const { stdout, stderr } = await server;
+  const errors = [...stdout.matchAll(/refused: (.*)/g)].map(([, error]) => error);
+  if (!stdout.includes('all rules were read')) errors.push(parseComplaint(stderr, []));
+  return errors.map((error) => ({
+    code: 'setting-refused',
+    text: `pg_hba.conf, ${error}. Change that rule in \`pg_hba\` of the manifest`,
+  }));
+}
+
 const PRELOADS = /^(shared|session|local)_preload_libraries$/;
 
 /**

@@ -20,6 +20,8 @@ export interface PgUpgradeRun {
   cwd?: string;
   /** Called with the name of each step that has ended. */
   onStep?: (name: string) => void;
+  /** Called for each warning of a run that has succeeded. */
+  onWarning?: (text: string) => void;
 }
 
 const SHOWN_LINES = 20;
@@ -64,14 +66,32 @@ export async function pgUpgrade(run: PgUpgradeRun): Promise<Obstacle | null> {
       if (step !== undefined) run.onStep?.(step);
     });
   const [code, signal] = (await once(child, 'close')) as [number | null, string | null];
-  if (code === 0) return null;
   const output = lines.join('\n');
+  if (code !== 0)
+    return explainFailure(
+      signal === null ? output : `it was killed by ${signal}`,
+      await readFiles(output, site.new),
+    );
+  if (run.onWarning !== undefined)
+    for (const warning of warningsIn(output))
+      run.onWarning(explainFailure(warning, await readFiles(warning, site.new)).text);
+  return null;
+}
+
+/** Each check that has ended with "warning", together with the text that follows it. Pure. */
+export const warningsIn = (output: string): string[] =>
+  output
+    .split(/^(?=Checking |\*Clusters are compatible)/m)
+    .filter((check) => /^.*\swarning$/m.test(check))
+    .map((check) => check.replace(/\s+warning$/m, ':'));
+
+async function readFiles(output: string, newDataDir: string): Promise<Map<string, string>> {
   const files = new Map<string, string>();
-  for (const file of filesIn(output, site.new)) {
+  for (const file of filesIn(output, newDataDir)) {
     const text = file.endsWith('.log') ? await readTail(file) : await readText(file);
     files.set(file, text ?? '');
   }
-  return explainFailure(signal === null ? output : `it was killed by ${signal}`, files);
+  return files;
 }
 
 /** The reports and logs to which the output refers. */

@@ -4,7 +4,7 @@ import { basename, join } from 'node:path';
 import { AUTO_CONF_FILE, CONFIG_FILE } from '../config.ts';
 import { isProtected } from '../settings.ts';
 import { SqlSession, superuserSettings } from '../sql.ts';
-import type { UpgradeJob } from './job.ts';
+import type { Builds, UpgradeJob } from './job.ts';
 
 export const PATIENT = { timeoutMs: 600_000 };
 
@@ -25,6 +25,10 @@ export interface Database {
   unloggedBytes: number;
   /** Whether users' objects depend on pgorbit's views and functions, or have privileges on them. */
   usesOwnObjects: boolean;
+  /** See VERSIONED_VALUES. */
+  versionedValues: string[];
+  /** See textSearch(). */
+  textSearch: string[];
 }
 
 export interface Survey {
@@ -43,6 +47,7 @@ export interface Survey {
   autoSettings: Record<string, string>;
   /** Settings and links by which a copy would use the primary's own files. */
   waysBack: string[];
+  hbaFile: string;
   /** The names that ALTER ROLE and ALTER DATABASE have set. */
   sessionSettings: string[];
   databases: Database[];
@@ -64,6 +69,7 @@ const SYSTEM = `select
   ${list('select oid::text, spcname as name, pg_tablespace_location(oid) as location from pg_tablespace where oid >= 16384 order by 2')} as tablespaces,
   ${list('select sourcefile as file, lower(name) as name, setting as value from pg_file_settings where name is not null and setting is not null order by seqno')} as lines,
   array(select distinct split_part(one, '=', 1) from pg_db_role_setting, unnest(setconfig) one order by 1) as "sessionSettings",
+  current_setting('hba_file') as "hbaFile",
   array(${DATABASE_NAMES}) as names`;
 
 /**
@@ -74,7 +80,48 @@ export const OWN_OBJECTS = `select classid, objid from pg_depend
   where deptype = 'e' and objid >= 16384 and refclassid = 'pg_extension'::regclass
     and refobjid = (select oid from pg_extension where extname = 'plpgsql' and oid < 16384)`;
 
-const DATABASE = `with own as (${OWN_OBJECTS}),
+/**
+ * The columns of tables, materialized views and indexes that can store a composite value with the
+ * column versions (catalogs.ts) of its type, also inside arrays, domains and ranges.
+ */
+export const VERSIONED_VALUES = `with recursive
+  contains (outside, inside) as (
+    select oid, typelem from pg_type union all select oid, typbasetype from pg_type
+    union all select rngtypid, rngsubtype from pg_range
+    union all select rngmultitypid, rngtypid from pg_range
+    union all select reltype, atttypid from pg_class join pg_attribute on attrelid = oid where oid >= 16384),
+  versioned (type) as (
+    select reltype from pg_class join pg_attribute on attrelid = oid
+    where oid >= 16384 and reltype <> 0 and (attisdropped or strpos(attoptions::text, 'pg_attver=') > 0)
+    union select outside from contains join versioned on inside = type where outside <> 0)
+  select format('%s.%I', attrelid::regclass, attname) as name
+  from pg_attribute join pg_class c on c.oid = attrelid
+  where attrelid >= 16384 and relkind in ('r', 'm', 'i') and atttypid in (select type from versioned)
+  order by 1`;
+
+/**
+ * What PostgreSQL computes differently from 18 on, if the database's locale provider is not libc:
+ * the indexes of full-text search and of pg_trgm, and stored tsvectors. 19 adds fuzzystrmatch. See
+ * "Migration" in the release notes.
+ */
+const textSearch = (from: number, to: number): string => `with changed as (
+    select classid, objid from pg_depend join pg_extension e on e.oid = refobjid
+    where refclassid = 'pg_extension'::regclass and deptype = 'e'
+      and (extname = 'pg_trgm' and ${from} < 18 and ${to} >= 18 or extname = 'fuzzystrmatch' and ${from} < 19 and ${to} >= 19)),
+  found as (
+    select 'index ' || indexrelid::regclass as name from pg_index
+    where indexrelid in (select objid from pg_depend where classid = 'pg_class'::regclass and (refclassid, refobjid) in (select * from changed))
+      or ${from} < 18 and ${to} >= 18 and (
+        concat(indexprs, indpred) ~ ':(func|op)resulttype (3614|3615) |:opno (3760|3761) '
+        or exists (select from pg_opclass where oid = any (indclass::oid[]) and opcintype = 'tsvector'::regtype))
+    union all
+    select format('column %s.%I', attrelid::regclass, attname)
+    from pg_attribute join pg_class c on c.oid = attrelid join pg_type t on t.oid = atttypid
+    where ${from} < 18 and ${to} >= 18 and relkind in ('r', 'm') and 'tsvector'::regtype in (t.oid, typbasetype, typelem))
+  select name from found
+  where (select datlocprovider <> 'c' from pg_database where datname = current_database()) order by 1`;
+
+const databaseQuery = ({ running, new: next }: Builds): string => `with own as (${OWN_OBJECTS}),
   parts as (select classid, objid from own
     union select 'pg_type'::regclass, reltype from pg_class join own on classid = 'pg_class'::regclass and objid = oid
     union select 'pg_type'::regclass, typarray from pg_type join own on classid = 'pg_class'::regclass and objid = typrelid
@@ -85,7 +132,9 @@ select count(*)::int as relations,
   exists (select from pg_depend where (refclassid, refobjid) in (select * from parts) and (classid, objid) not in (select * from parts))
   or exists (select from pg_shdepend where deptype = 'a' and (classid, objid) in (select * from own)
     and dbid = (select oid from pg_database where datname = current_database())
-    and refobjid::regrole::text not in ('pg_monitor', 'pgorbit_monitor')) as "usesOwnObjects"
+    and refobjid::regrole::text not in ('pg_monitor', 'pgorbit_monitor')) as "usesOwnObjects",
+  array(${VERSIONED_VALUES}) as "versionedValues",
+  array(${textSearch(running.major, next.major)}) as "textSearch"
 from pg_class`;
 
 /** The first version whose logical slots and states of subscriptions pg_upgrade carries over. */
@@ -122,7 +171,8 @@ export async function surveyPrimary(job: UpgradeJob): Promise<Survey> {
     (await onPrimary(job, database, (sql) => sql.query<T>(text, [], PATIENT)))[0]!;
   const { lines, names, ...system } = await row<SystemRow>('postgres', SYSTEM);
   const databases: Database[] = [];
-  for (const name of names) databases.push({ ...(await row<Database>(name, DATABASE)), name });
+  for (const name of names)
+    databases.push({ ...(await row<Database>(name, databaseQuery(job.builds))), name });
   if (job.builds.running.major >= CARRIES_LOGICAL)
     for (const slot of system.slots)
       if (slot.database !== null && !slot.active && !slot.lost)

@@ -4,7 +4,7 @@ import { chooseBuilds } from './builds.ts';
 import { dataObstacles, notesOf, refusal, roomObstacles, type Circumstances } from './findings.ts';
 import { forecast } from './forecast.ts';
 import { initdbOptions } from './new-system.ts';
-import { explainFailure } from './pg-upgrade.ts';
+import { explainFailure, warningsIn } from './pg-upgrade.ts';
 import type { Survey } from './survey.ts';
 
 const GB = 2 ** 30;
@@ -20,6 +20,7 @@ const survey = (changes: Partial<Survey> = {}): Survey => ({
   baseSettings: {},
   autoSettings: {},
   waysBack: [],
+  hbaFile: '/data/pg_hba.conf',
   sessionSettings: [],
   databases: [],
   ...changes,
@@ -150,4 +151,24 @@ describe('the forecast', () => {
       forecast(measured, 1, false).pauseMs,
     );
   });
+});
+
+it('finds the warnings of a pg_upgrade that has succeeded', () => {
+  const file = '/new/pg_upgrade_output.d/1/unicode_dependent_rels.txt';
+  const output = `Checking for prepared transactions                            ok
+Checking for objects affected by Unicode update               warning
+
+Your installation contains relations that might be affected by a new version of Unicode.
+A list of potentially-affected relations is in the file:
+    ${file}
+Checking for presence of required libraries                   ok
+
+*Clusters are compatible*`;
+  const files = new Map([[file, 'In database: shop\n  (oid=16390) public.by_name\n']]);
+  expect(warningsIn(output).map((one) => explainFailure(one, files).text)).toEqual([
+    expect.stringMatching(
+      /Unicode update: Your .* follows\.\nIn database: shop\n.*public\.by_name$/,
+    ),
+  ]);
+  expect(warningsIn(output.replace('warning', 'ok'))).toEqual([]);
 });

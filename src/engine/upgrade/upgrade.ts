@@ -206,7 +206,7 @@ class Upgrade {
       });
       await isolate(site.new, builds.new.major, altered);
       await moveTablespacesOut(site);
-      await editCatalogs(this.#planFor(site), this.#checked.edits);
+      await editCatalogs(this.#planFor(site), this.#checked.edits, builds.new);
       const [failed] = await allEnded([
         pgUpgrade({
           job,
