@@ -3,9 +3,9 @@
  * holder was a process of this machine and has exited, the lock is taken over. So is a lease that
  * its holder no longer renews, because its machine is lost or suspended.
  */
-import { randomBytes } from 'node:crypto';
+import { randomBytes, randomInt } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { link, open, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { link, open, rename, rm, stat, truncate, writeFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { readText } from '../system/durable.ts';
 import { identify, isAlive } from '../system/proc.ts';
@@ -18,6 +18,12 @@ import type { Held } from './store.ts';
 /** The same as for a claim in S3. */
 const EXPIRY_MS = 90_000;
 const RENEWALS = 9;
+
+/**
+ * On a full disk, a lease is a sparse file, which needs no room. Its random length tells one from
+ * another. Otherwise no backup could be removed there.
+ */
+const isSparse = (text: string): boolean => /^\0+$/.test(text);
 
 /**
  * Locks `file` for this process. Returns a function that releases the lock. Throws PgorbitError
@@ -58,7 +64,7 @@ export async function leaseFile(file: string, what: string, expiryMs = EXPIRY_MS
       check();
       // A write sets the time by the clock of the file server. A newer lock is another file.
       if ((await handle?.readFile('utf8')) !== text) return;
-      await handle!.write(text, 0);
+      await (isSparse(text) ? handle!.truncate(text.length) : handle!.write(text, 0));
     } finally {
       await handle?.close();
     }
@@ -94,10 +100,16 @@ async function acquire(
     since: new Date().toISOString(),
     ...terms,
   };
-  const text = JSON.stringify(owner);
+  let text = JSON.stringify(owner);
   const aside = `${file}.${randomBytes(6).toString('hex')}.tmp`;
   try {
-    await writeFile(aside, text, { mode: 0o600, flag: 'wx' });
+    await writeFile(aside, text, { mode: 0o600, flag: 'wx' }).catch(async (error: unknown) => {
+      const isFull = ['ENOSPC', 'EDQUOT'].includes(errnoOf(error) ?? '');
+      if (!isFull || terms.expiryMs === undefined) throw error;
+      text = '\0'.repeat(randomInt(1, 65_536));
+      await writeFile(aside, '', { mode: 0o600 });
+      await truncate(aside, text.length);
+    });
     const taker = { grant: terms.grant, now: (await stat(aside)).mtimeMs };
     while (!(await linked(aside, file))) await clearDead(file, taker);
   } finally {
@@ -160,6 +172,11 @@ async function clearDead(file: string, taker: Taker): Promise<void> {
 
 async function refuseIfHeld(file: string, shown: string, { grant, now }: Taker): Promise<void> {
   const text = await readText(file);
+  const renewed = (await stat(file).catch(ifMissing(null)))?.mtimeMs ?? now;
+  if (text !== null && isSparse(text) && now - renewed <= EXPIRY_MS)
+    throw new PgorbitError('locked', `another process has taken ${shown} while the disk was full`, {
+      hint: `wait until it has ended; the lock of a killed process expires ${EXPIRY_MS / 1000} s later`,
+    });
   const owner = text === null ? null : decodeIfSound(FOLDER_LOCK, text, shown);
   if (owner === null) return;
   if (
@@ -171,7 +188,6 @@ async function refuseIfHeld(file: string, shown: string, { grant, now }: Taker):
   const here = owner.host === hostname();
   if (here && !isAlive(owner)) return;
   const { expiryMs } = owner;
-  const renewed = (await stat(file).catch(ifMissing(null)))?.mtimeMs ?? now;
   if (expiryMs !== undefined && now - renewed > expiryMs) return;
   const ifGone =
     expiryMs === undefined

@@ -9,7 +9,13 @@
 import type { BackupInfo } from '../contract/backups.ts';
 import type { Retention } from '../model/spec.ts';
 import { type Lsn, minLsn, parseLsn, parseSegmentName, segmentStart } from '../system/lsn.ts';
-import { isAncestor, timelineSpans, type TimelineHistory, type WalPoint } from '../wal/history.ts';
+import {
+  isAncestor,
+  timelineSpans,
+  type TimelineHistory,
+  type WalPoint,
+  withAncestors,
+} from '../wal/history.ts';
 
 /** What a repository has of one database system. */
 export interface Holdings {
@@ -117,11 +123,7 @@ function liveHistories(
 ): TimelineHistory[] | null {
   const lowest = old.reduce((most, { timeline }) => Math.max(most, timeline), 1);
   const known = new Map<number, TimelineHistory>([[1, { timeline: 1, parents: [] }]]);
-  for (const history of histories) {
-    known.set(history.timeline, history);
-    for (const [i, { timeline }] of history.parents.entries())
-      known.set(timeline, { timeline, parents: history.parents.slice(0, i) });
-  }
+  for (const history of histories.flatMap(withAncestors)) known.set(history.timeline, history);
   const seen = [...infos, ...(lastSegment === null ? [] : [lastSegment])];
   if (seen.some(({ timeline }) => timeline >= lowest && !known.has(timeline))) return null;
   return [...known.values()]

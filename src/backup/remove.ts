@@ -18,6 +18,7 @@ import {
 } from './holdings.ts';
 import { choosePruned, dependentsOf, type Needed, type Policy, type Pruning } from './prune.ts';
 import type { SystemFolder } from './repository.ts';
+import { hasRivals, refusePruningRivals } from './rivals.ts';
 import type { Held } from './store.ts';
 import { isFormer } from './succession.ts';
 
@@ -44,7 +45,7 @@ const ALL: Policy = { newest: Infinity };
 /**
  * Removes what `policy` does not keep; a number keeps that many of the newest backups. The parts of
  * a sharded cluster's backup go with that of the gtm. Throws PgorbitError `locked`, `usage`,
- * `backup-damaged`, `wal-invalid`.
+ * `unsafe`, `backup-damaged`, `wal-invalid`.
  */
 export async function pruneBackups(
   system: SystemFolder,
@@ -69,6 +70,7 @@ export async function pruneBackups(
           cause: unknown,
         },
       );
+    await refusePruningRivals(system, infos);
     const holdings = {
       infos,
       ...(await readTimelines(system, infos)),
@@ -236,13 +238,13 @@ class Removal {
     for (const label of labels.toReversed()) await this.#do(() => this.#system.remove(label));
   }
 
-  /** Removes the WAL before the window of `policy`; none if a history file is damaged. */
+  /** Removes the WAL before the window of `policy`; none if the history is damaged or in doubt. */
   async walBefore(infos: readonly BackupInfo[], policy: Policy): Promise<string[]> {
     const timelines = await readTimelines(this.#system, infos).catch((error: unknown) => {
       if (!hasCode(error, 'wal-invalid', 'backup-damaged')) throw error;
       return null;
     });
-    if (timelines === null) return [];
+    if (timelines === null || (await hasRivals(this.#system, infos))) return [];
     const none = new Set<string>();
     const holdings = { infos, ...timelines, pinned: none, incomplete: none };
     return this.wal(infos, choosePruned(holdings, policy).isUnneeded);
@@ -261,12 +263,21 @@ class Removal {
       const { timeline, lsn } = startOf(name, size)!;
       if (lsn >= (horizon.get(timeline) ?? 0n)) horizon.set(timeline, lsn + BigInt(size));
     }
-    await this.#do(() => writeHorizon(system, horizon));
     const remove = async (name: string): Promise<void> => {
       await system.store.delete(system.key('sums', name));
       await system.store.delete(system.key('wal', name));
     };
-    for (let done = 0; done < names.length; done += system.store.atOnce) {
+    let done = 0;
+    for (;;)
+      try {
+        await this.#do(() => writeHorizon(system, horizon));
+        break;
+      } catch (error) {
+        // In a full repository, the oldest segments have to make room for the record.
+        if (!hasCode(error, 'volume-full') || done === names.length) throw error;
+        await this.#do(() => remove(names[done++]!));
+      }
+    for (; done < names.length; done += system.store.atOnce) {
       this.#options.onProgress?.(done, names.length);
       await this.#do(() => Promise.all(names.slice(done, done + system.store.atOnce).map(remove)));
     }

@@ -11,6 +11,7 @@
  *       wal/                                   archived segments (.partial: incomplete), .history
  *       sums/<segment>                         CRC-32C of each archived segment
  *       complete.json                          the time up to which all commits are archived
+ *       owner.json                             the cluster that may write here (owner.ts)
  *       succession.json                        the major upgrades of the group (succession.ts)
  *
  * The store does not list a backup's folder until the backup is complete (`Store.publish`).

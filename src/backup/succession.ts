@@ -9,6 +9,7 @@ import type { Succession } from '../model/upgrade.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { writeComplete } from './archive/complete.ts';
 import { ifDamaged } from './info.ts';
+import { readOwner } from './owner.ts';
 import { chooseSystem, SystemFolder, systemsOf, type Whose } from './repository.ts';
 import { describeTarget, type Target } from './restore/target.ts';
 import type { Store } from './store.ts';
@@ -40,12 +41,17 @@ const systemsIn = (successions: readonly Succession[]): Set<string> =>
 export async function noteSuccessions(
   present: SystemFolder,
   recent: readonly Succession[],
+  clusterId: string,
 ): Promise<void> {
   const last = recent.at(-1);
   if (last?.to !== identifierOf(present)) return;
   const known = await readSuccessions(present).catch(ifDamaged<Succession[]>([]));
   if (known.at(-1)?.at === last.at) return;
   const successions = [...known.filter(({ at }) => at < recent[0]!.at), ...recent];
+  // The upgrade of a restored copy does not end the system of its source.
+  for (const identifier of systemsIn(successions))
+    if (((await readOwner(sibling(present, identifier)))?.clusterId ?? clusterId) !== clusterId)
+      return;
   const text = Buffer.from(`${JSON.stringify({ format: 1, successions })}\n`);
   const existing = new Set((await SystemFolder.all(present.store)).map(({ name }) => name));
   for (const identifier of systemsIn(successions)) {

@@ -1,7 +1,7 @@
 /** Takes a full or an incremental backup of a running server, and stores it in a repository. */
 import { type BaseBackupProgress, baseBackup } from '../engine/basebackup/basebackup.ts';
 import { hasCode, PgorbitError } from '../system/errors.ts';
-import { type ArchiveSource, withSource } from './archive/session.ts';
+import { type ArchiveSource, historyOf, withSource } from './archive/session.ts';
 import { beginDraft, type Bundling } from './draft.ts';
 import { explainStore } from './folder-store.ts';
 import { generationIn } from './incremental/lineage.ts';
@@ -11,6 +11,7 @@ import {
   chooseParent,
   explainRefusal,
 } from './incremental/parent.ts';
+import { claimSystem, takeOverSystem, type Writer } from './owner.ts';
 import type { Store } from './store.ts';
 import { SystemFolder } from './repository.ts';
 import type { Lsn } from '../system/lsn.ts';
@@ -21,6 +22,9 @@ import type { BackupInfo } from '../contract/backups.ts';
 export interface TakeOptions {
   store: Store;
   cluster: string;
+  clusterId: string;
+  /** Whether this cluster takes the place of the one that has written to the repository so far. */
+  takeOver?: boolean | undefined;
   group: string;
   /** The user needs the REPLICATION attribute. The member may be a standby. */
   source: ArchiveSource;
@@ -58,7 +62,7 @@ const CONNECT_MS = 10_000;
 /**
  * Resolves when the backup is complete and durable in the repository. If it fails, no incomplete
  * backup is visible. Throws PgorbitError `needs-full-backup`, `no-such-backup` and `backup-damaged`
- * (about the backup on which an incremental one should build), `locked`, `volume-full`,
+ * (about the backup on which an incremental one should build), `unsafe`, `locked`, `volume-full`,
  * `host-unreachable`, `permission`, `setting-refused`, `operation-failed`, or the reason with which
  * the signal was aborted.
  */
@@ -73,9 +77,16 @@ export async function takeBackup(
     return { identity: server, history: await askForIncremental(client, source.member, server) };
   });
   const system = SystemFolder.of(store, cluster, group, identity.systemIdentifier);
+  const writer: Writer = {
+    clusterId: options.clusterId,
+    history: () => withSource(login, options.signal, (client) => historyOf(client, identity)),
+  };
+  // The lock would remove what an interrupted backup of the owner has left.
+  if (options.takeOver !== true) await claimSystem(system, writer);
   const held = await system.lock(`a backup of ${cluster}`);
   const signal = AbortSignal.any([options.signal, held.lost]);
   try {
+    if (options.takeOver === true) await takeOverSystem(system, writer);
     const parent =
       options.incremental === null || history === null
         ? null

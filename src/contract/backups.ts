@@ -154,6 +154,21 @@ export const PRUNED = format({
 export const COMPLETE = format({ version: 1, schema: object({ at: number, ...positionFields }) });
 export type Complete = Decoded<typeof COMPLETE>;
 
+/** owner.json: the cluster that may write to the folder of a database system. */
+export const OWNER = format({
+  version: 1,
+  schema: object({
+    format: oneOf(1),
+    clusterId: text,
+    /** The owner's timeline at its last `backup --take-over`. It replaces all lower ones. */
+    confirmed: optional(integer),
+    /** From old to new: until `at`, in milliseconds since 1970, the owner was on timeline `from`. */
+    takeovers: optional(list(object({ at: number, from: integer }))),
+  }),
+  damaged: { code: 'backup-damaged', hint: 'delete it; the cluster then writes it again' },
+});
+export type Owner = Decoded<typeof OWNER>;
+
 /** succession.json in a repository: the major upgrades and rollbacks of a group. */
 export const SUCCESSIONS = format({
   version: 1,

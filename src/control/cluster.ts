@@ -48,6 +48,10 @@ export class Cluster {
     return this.file.cluster;
   }
 
+  get id(): string {
+    return this.file.clusterId;
+  }
+
   /** The CA certificates of the cluster, in PEM format. */
   get authorities(): string {
     return this.#identity.ca;
@@ -212,7 +216,7 @@ export class Cluster {
 /** The part of a Cluster that an operation needs if it only reads the agents' state. */
 export type ClusterState = Pick<
   Cluster,
-  'name' | 'authorities' | 'status' | 'document' | 'secrets'
+  'name' | 'id' | 'authorities' | 'status' | 'document' | 'secrets'
 > & {
   /** Where libpq finds `authorities`; by default in the administrator's folder. */
   authoritiesFile?: string;

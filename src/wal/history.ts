@@ -96,6 +96,15 @@ export function timelineSpans(
   return spans;
 }
 
+/** The histories of all timelines of this one, oldest first. */
+export function withAncestors(history: TimelineHistory): TimelineHistory[] {
+  const { parents } = history;
+  return [
+    ...parents.map(({ timeline }, i) => ({ timeline, parents: parents.slice(0, i) })),
+    history,
+  ];
+}
+
 /** The timeline that the byte at `lsn` belongs to (tliOfPointInHistory). */
 export function timelineAt(history: TimelineHistory, lsn: Lsn): number {
   return history.parents.find((parent) => lsn < parent.switchpoint)?.timeline ?? history.timeline;

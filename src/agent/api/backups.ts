@@ -18,6 +18,7 @@ type BackupCall = 'POST /v1/backup' | 'GET /v1/backups';
 /** The input of the backup process, which has no certificate and so can't query the agents. */
 export interface KnownCluster {
   home: string;
+  clusterId: string;
   authorities: string;
   status: StatusDocument;
   document: ClusterDocument;
@@ -52,7 +53,14 @@ export async function runBackupCall<K extends BackupCall>(
     throw new PgorbitError('operation-failed', `cluster ${status.cluster} is not set up yet`);
   const known = { status, document: cluster.document, secrets };
   const authorities = agent.credentials.identity.ca;
-  const job = { call, request, home: agent.home, authorities, ...known };
+  const job = {
+    call,
+    request,
+    home: agent.home,
+    clusterId: agent.config.clusterId,
+    authorities,
+    ...known,
+  };
   const result = await run<Calls[K]['answer']>(job, context.signal);
   for (const check of result.checks)
     await agent

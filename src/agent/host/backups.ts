@@ -84,6 +84,7 @@ const UNSCHEDULED: Omit<BackupSettings, 'to'> = {
 
 export interface BackupRunnerOptions {
   home: string;
+  clusterId: string;
   group: string;
   ca: () => string;
   /** The last status that the leading agent has sent. */
@@ -195,7 +196,7 @@ export class BackupRunner {
   }
 
   #round(wanted: Assignment): void {
-    const { home, group, ca } = this.#options;
+    const { home, clusterId, group, ca } = this.#options;
     const status = this.#options.status();
     const now = performance.now();
     if (status !== this.#seen.status) this.#seen = { status, at: now };
@@ -220,6 +221,7 @@ export class BackupRunner {
       ...wanted,
       call: 'schedule',
       home,
+      clusterId,
       authorities: ca(),
       status,
       group,

@@ -222,6 +222,7 @@ export const servicesOf = (
     runner: (group) =>
       new BackupRunner({
         home,
+        clusterId: agent.config.clusterId,
         group,
         ca,
         status,

@@ -7,6 +7,7 @@ import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import { explainStore } from '../folder-store.ts';
+import { OfAnotherCluster } from '../owner.ts';
 import type { SystemFolder } from '../repository.ts';
 import type { Store } from '../store.ts';
 import { OpenArchive } from './open.ts';
@@ -16,6 +17,7 @@ import type { WalPoint } from '../../wal/history.ts';
 export interface ArchiverOptions {
   store: Store;
   cluster: string;
+  clusterId: string;
   group: string;
   /** The level at which WAL is compressed. */
   zstd?: number | null | undefined;
@@ -50,7 +52,7 @@ export function slotOf(store: Store): string {
 /**
  * Runs until the signal aborts. After a lost connection, a full disk or a failover it tries again.
  * Throws PgorbitError `locked` if another archiver is running, `wal-invalid` if the server no
- * longer has the WAL that the archive needs next, `permission`, and `not-ours`.
+ * longer has the WAL that the archive needs next, `permission`, `not-ours`, and OfAnotherCluster.
  */
 export async function runArchiver(options: ArchiverOptions): Promise<void> {
   const { store, signal, onEvent } = options;
@@ -74,8 +76,8 @@ export async function runArchiver(options: ArchiverOptions): Promise<void> {
           source,
           slot: { name: slot, make: true },
           signal,
-          open: async ({ systemIdentifier, segmentSize }) => {
-            await archive.lock(store, systemIdentifier);
+          open: async ({ systemIdentifier, segmentSize }, history) => {
+            await archive.lock(store, systemIdentifier, { clusterId: options.clusterId, history });
             return archive.newWriter(segmentSize, () => [source, ...others], {
               zstd: options.zstd,
             });
@@ -100,6 +102,7 @@ export async function runArchiver(options: ArchiverOptions): Promise<void> {
         // A lock that was lost while the store could not be reached is taken again, unless another
         // process holds it by then.
         if (told.code === 'locked' && archive.held?.lost.aborted !== true) throw told;
+        if (told instanceof OfAnotherCluster) throw told;
         if (['wal-invalid', 'permission', 'not-ours'].includes(told.code)) throw told;
         if (told.message !== waiting) onEvent({ kind: 'waiting', error: told });
         waiting = told.message;

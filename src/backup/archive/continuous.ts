@@ -7,6 +7,7 @@ import type { ArchiveProgress, ArchiveGap } from '../../model/report.ts';
 import type { Succession } from '../../model/upgrade.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { formatLsn, type Lsn, segmentName, parseLsn } from '../../system/lsn.ts';
+import type { Writer } from '../owner.ts';
 import type { SystemFolder } from '../repository.ts';
 import type { Identity } from '../../wal/receive.ts';
 import { noteSuccessions } from '../succession.ts';
@@ -71,6 +72,8 @@ export const BEGINNING: Progress = {
   gap: null,
 };
 
+const STREAMING = { state: 'streaming', error: null } as const;
+
 const QUICK_MS = 200;
 const SLOW_MS = 1_000;
 /** How often to check for changed ArchiveOrders while WAL is received. */
@@ -113,6 +116,10 @@ class Continuous {
   );
   #progress = BEGINNING;
   #store: Store | null = null;
+  /** The furthest position that this process knows to be stored. */
+  #stored: WalPoint = { timeline: 0, lsn: 0n };
+  /** Whether the store has refused WAL, and has taken none since. A new connection proves nothing. */
+  #isRefused = false;
   readonly #archive: OpenArchive<Held>;
 
   constructor(options: ContinuousOptions) {
@@ -153,7 +160,7 @@ class Continuous {
         // A store that is not a folder decides itself when to upload an incomplete segment.
         flushMs: this.#store.local('.') === null ? Math.min(flushMs, FLUSH_MS) : flushMs,
         start: this.#missing.start(orders().sources.map(({ member }) => member)),
-        open: (identity) => this.#open(identity),
+        open: (identity, history) => this.#open(identity, history),
         first: ({ systemIdentifier }) => this.#firstWal(systemIdentifier),
         wanted: () => newestBackupEnd(this.#archive.system!),
         check: () => this.#archive.held?.check(),
@@ -161,6 +168,7 @@ class Continuous {
           streamed = true;
           this.#streams(source.member, from);
         },
+        onRefused: () => void (this.#isRefused = true),
         onFlushed: (writer, sourceEnd) => this.#flushed(writer, sourceEnd, streamed),
       });
     } catch (error) {
@@ -172,13 +180,20 @@ class Continuous {
     return streamed;
   }
 
-  async #open({ systemIdentifier, segmentSize }: Identity): Promise<ArchiveWriter> {
-    const { orders, successions = [] } = this.#options;
+  async #open(
+    { systemIdentifier, segmentSize }: Identity,
+    history: Writer['history'],
+  ): Promise<ArchiveWriter> {
+    const {
+      orders,
+      grant: { clusterId },
+      successions = [],
+    } = this.#options;
     const archive = this.#archive;
-    if (await archive.lock(this.#store!, systemIdentifier))
+    if (await archive.lock(this.#store!, systemIdentifier, { clusterId, history }))
       this.#tell({ gap: await readGap(archive.system!) });
     archive.held!.check();
-    await noteSuccessions(archive.system!, successions);
+    await noteSuccessions(archive.system!, successions, clusterId);
     return archive.newWriter(segmentSize, () => orders().sources, {
       partialMs: orders().flushMs,
       zstd: this.#options.zstd,
@@ -192,7 +207,8 @@ class Continuous {
 
   #streams(source: string, from: WalPoint): void {
     const gap = this.#missing.found(from);
-    this.#tell({ state: 'streaming', source, timeline: from.timeline, error: null });
+    if (isAfter(from, this.#stored)) this.#stored = from;
+    this.#tell({ source, timeline: from.timeline, ...(!this.#isRefused && STREAMING) });
     if (gap === null) return;
     const told = {
       timeline: gap.from.timeline,
@@ -206,13 +222,18 @@ class Continuous {
   #flushed(writer: ArchiveWriter, sourceEnd: Lsn, streamed: boolean): void {
     const { flushed, timeline, segmentSize } = writer;
     this.#behind.saw(sourceEnd, flushed);
-    if (streamed)
-      this.#tell({
-        timeline,
-        lsn: formatLsn(flushed),
-        segment: segmentName(timeline, flushed - 1n, segmentSize),
-        currentAt: this.#behind.currentAt,
-      });
+    if (!streamed) return;
+    const hasGrown = isAfter({ timeline, lsn: flushed }, this.#stored);
+    if (hasGrown) this.#stored = { timeline, lsn: flushed };
+    const isMended = this.#isRefused && (hasGrown || flushed >= sourceEnd);
+    if (isMended) this.#isRefused = false;
+    this.#tell({
+      timeline,
+      lsn: formatLsn(flushed),
+      segment: segmentName(timeline, flushed - 1n, segmentSize),
+      currentAt: this.#behind.currentAt,
+      ...(isMended && STREAMING),
+    });
   }
 
   #failed(member: string, error: unknown): void {
@@ -231,6 +252,9 @@ class Continuous {
     this.#options.onProgress(this.#progress);
   }
 }
+
+const isAfter = (a: WalPoint, b: WalPoint): boolean =>
+  a.timeline > b.timeline || (a.timeline === b.timeline && a.lsn > b.lsn);
 
 /** True if `source` is the preferred source, or a fallback in use for less than BACK_MS. */
 function keepsSource(

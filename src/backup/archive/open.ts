@@ -1,5 +1,6 @@
 /** Locks the WAL archive of one database system, and creates the writer that suits its store. */
 import { mkdir } from 'node:fs/promises';
+import { claimSystem, type Writer } from '../owner.ts';
 import { requireZstd } from '../pack/zstd.ts';
 import { SystemFolder } from '../repository.ts';
 import { watchComplete } from './complete.ts';
@@ -31,7 +32,7 @@ export class OpenArchive<Lock extends Held> {
   }
 
   /** Closes the previous writer and locks the archive. Returns false if the lock was still held. */
-  async lock(store: Store, systemIdentifier: string): Promise<boolean> {
+  async lock(store: Store, systemIdentifier: string, writer: Writer): Promise<boolean> {
     const { cluster, group, lock } = this.#options;
     const system = SystemFolder.of(store, cluster, group, systemIdentifier);
     await this.#endWriter();
@@ -39,6 +40,7 @@ export class OpenArchive<Lock extends Held> {
     if (!isHeld) {
       await this.held?.release();
       this.held = null;
+      await claimSystem(system, writer);
       this.held = await lock(store, system.key('archive.lock'), `the archiver of ${cluster}`);
     }
     this.system = system;

@@ -1,6 +1,6 @@
 /** Tests the archiver as a separate process, the way an agent runs it. */
 import { execFileSync } from 'node:child_process';
-import { existsSync, readFileSync, readdirSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { isAlive, sendSignal } from '../../system/proc.ts';
@@ -13,7 +13,7 @@ import { SLOT, archivedBy, archiverOf, startedIn } from '../testing/archiver.ts'
 import { takeOptions } from '../testing/server.ts';
 import { chainOf, verifyStored } from '../verify.ts';
 import { askPrimary } from './complete.ts';
-import { configFile, logFile } from './files.ts';
+import { configFile, logFile, readStatus } from './files.ts';
 import { adoptArchiver, startArchiver } from './process.ts';
 import { cleanUpIn, smallDisk, temporaryFolder } from '../../system/testing/fixtures.ts';
 import type { ArchiverFile, ArchiverStatus } from '../../contract/backups.ts';
@@ -192,14 +192,19 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
     expect(await archived()).toMatchObject({ gap: null });
   });
 
-  it.skipIf(process.getuid?.() !== 0)(
-    'reports a full file system, and resumes when there is space (needs root for tmpfs)',
-    async () => {
+  it.skipIf(process.getuid?.() !== 0).each([null, 1])(
+    'reports a full file system until it has stored WAL again, with zstd %s (needs root for tmpfs)',
+    async (zstd) => {
       // The other archiver would advance the same slot while this one waits for space.
-      await end('SIGTERM');
+      if (pidIn(dir) !== 0) await end('SIGTERM');
       const folder = smallDisk(4);
       const before = config;
-      config = { ...config, to: join(folder, 'repository'), make: true };
+      config = {
+        ...config,
+        to: join(folder, 'repository'),
+        make: true,
+        packing: { zstd, keyFile: null, bundle: false },
+      };
       undo.push(() => void (config = before));
       const small = await started();
       undo.push(async () => {
@@ -209,10 +214,19 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i', (version) => {
         release();
       });
       await archived(small);
-      await server.writeWal(8);
+      expect(() => writeFileSync(join(folder, 'other'), Buffer.alloc(4 << 20))).toThrow('ENOSPC');
+      await server.writeWal(2);
       expect(await archived(small, (status) => status.error?.code === 'volume-full')).toMatchObject(
         { state: 'waiting', error: { code: 'volume-full' } },
       );
+      // The archiver connects again several times meanwhile.
+      for (let i = 0; i < 20; i++) {
+        await sleep(100);
+        expect(await readStatus(small)).toMatchObject({
+          state: 'waiting',
+          error: { code: 'volume-full' },
+        });
+      }
       execFileSync('mount', ['-o', 'remount,size=40m', folder]);
       expect(await archived(small)).toMatchObject({ error: null, gap: null });
     },

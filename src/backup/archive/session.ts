@@ -36,7 +36,7 @@ export interface SessionOptions {
   /** If `make` is true, the session creates the slot. Otherwise the members' agents manage it. */
   slot: { name: string; make: boolean } | null;
   /** Opens the archive of this database system. */
-  open: (identity: Identity) => Promise<ArchiveWriter>;
+  open: (identity: Identity, history: () => Promise<TimelineHistory>) => Promise<ArchiveWriter>;
   /** Where the newest backup ends. */
   wanted: () => Promise<WalPoint | null>;
   /** Where the WAL of an upgraded system begins. An empty archive begins there. */
@@ -51,6 +51,8 @@ export interface SessionOptions {
   onStreaming: (from: WalPoint) => void;
   /** `sourceEnd` is the last known end of the server's flushed WAL. */
   onFlushed: (writer: ArchiveWriter, sourceEnd: Lsn) => void;
+  /** Called when the store has refused WAL, before the session ends with that error. */
+  onRefused?: () => void;
   /** Throws if this archiver has lost the right to write. */
   check?: () => void;
   /** How often received WAL is flushed. The default is FLUSH_MS. */
@@ -99,6 +101,18 @@ export async function withSource<T>(
   }
 }
 
+/** The history of the server's timeline. */
+export const historyOf = (
+  client: ReplicationClient,
+  { timeline }: Identity,
+): Promise<TimelineHistory> =>
+  fetchHistory(
+    client,
+    timeline,
+    () => true,
+    () => {},
+  );
+
 /**
  * Never resolves. Throws when the connection is lost, and WalGone (`wal-invalid`) when the server
  * no longer has the WAL that the archive needs next.
@@ -108,7 +122,7 @@ export const archiveSession = (options: SessionOptions): Promise<never> =>
 
 async function followTimelines(options: SessionOptions, client: ReplicationClient): Promise<never> {
   const identity = await identifyServer(client);
-  const writer = await options.open(identity);
+  const writer = await options.open(identity, () => historyOf(client, identity));
   try {
     if (options.slot?.make === true) await makeSlot(client, options.slot.name);
     const history = await fetchHistory(
@@ -215,6 +229,14 @@ async function streamTimeline(
     if (!told) options.onStreaming(from);
     told = true;
   };
+  const store = (work: () => void): void => {
+    try {
+      work();
+    } catch (error) {
+      options.onRefused?.();
+      throw error;
+    }
+  };
   try {
     const answer = await beginStream(options, client, from);
     if (answer.kind !== 'copy-both') return;
@@ -224,17 +246,17 @@ async function streamTimeline(
       {
         write: (lsn, data) => {
           streams();
-          writer.write(lsn, data);
+          store(() => writer.write(lsn, data));
         },
         isFull: () => writer.full,
-        hurry: () => writer.hurry(),
+        hurry: () => store(() => writer.hurry()),
         durable: () => {
           options.check?.();
-          writer.flush();
+          store(() => writer.flush());
           options.onFlushed(writer, stream.serverEnd > position ? stream.serverEnd : position);
           return writer.flushed;
         },
-        end: () => writer.flush(),
+        end: () => store(() => writer.flush()),
       },
       {
         isCut: () => options.signal.aborted,

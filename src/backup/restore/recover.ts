@@ -48,6 +48,8 @@ export interface Recovery {
   signal: AbortSignal;
   /** The lowest number for the new timeline. Default: the next one that the archive lacks. */
   timeline?: number;
+  /** Is added to the reason in the history of the new timeline. */
+  note?: string;
   /** Settings for the recovering server only. */
   settings?: Record<string, string>;
 }
@@ -189,6 +191,7 @@ async function replayAndStop(options: RecoverOptions): Promise<{ timeline: numbe
       dataDir: reached,
       timeline,
       followed: { timeline: history.timeline, text: formatHistory(history) },
+      note: options.note ?? '',
     });
     if (least !== null && parseLsn(replayed) < least) throw new BeyondEnd(options);
     return { timeline };

@@ -59,11 +59,14 @@ export const straightenHistory = task(
     dataDir,
     timeline,
     followed,
+    note,
   }: {
     dataDir: string;
     timeline: number;
     /** The timeline that recovery followed, and the text of its history file. */
     followed: { timeline: number; text: string };
+    /** Is added to the reason why the timeline began. */
+    note: string;
   }) => {
     const file = join(dataDir, 'pg_wal', historyFileName(timeline));
     const text = await readFile(file, 'utf8');
@@ -72,6 +75,7 @@ export const straightenHistory = task(
       text,
       parseHistory(followed.timeline, followed.text, 'the archive'),
     );
+    history.parents.at(-1)!.reason += note;
     const right = formatHistory(history);
     if (right !== text) await replaceFile(file, right);
     return formatLsn(history.parents.at(-1)!.switchpoint);

@@ -262,6 +262,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
       runArchiver({
         store: options.store,
         cluster: 'shop',
+        clusterId: 'id',
         group: 'main',
         signal: stop.signal,
         find: async () => ({ source: sourceOf(server), others: [] }),

@@ -23,6 +23,7 @@ export class TestArchiving {
       zstd,
       store,
       cluster: 'shop',
+      clusterId: 'id',
       group: 'main',
       signal: this.#stop.signal,
       find: async () => ({ source: source(), others }),

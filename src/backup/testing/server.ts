@@ -34,6 +34,7 @@ export async function takeOptions(
     store:
       more.store ?? (await openRepository(join(scratch(cleanup), 'repository'), { make: true })),
     cluster: 'shop',
+    clusterId: 'id',
     group: 'main',
     source: sourceOf(server),
     checkpoint: 'fast',

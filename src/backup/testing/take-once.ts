@@ -14,6 +14,7 @@ await takeBackup({
   ...input,
   store: await openRepository(input.repository),
   cluster: 'shop',
+  clusterId: 'id',
   group: 'main',
   checkpoint: 'fast',
   incremental: null,

@@ -27,6 +27,7 @@ interface TakeOptions extends DestinationOptions {
   checkpoint?: string;
   incremental?: boolean;
   from?: string;
+  takeOver?: boolean;
 }
 
 export const define: Define = (command) => {
@@ -54,7 +55,11 @@ export const define: Define = (command) => {
     );
   jobsOption(compressOption(command, "the manifest's, or none"))
     .option('--bundle', 'store the files in a few large ones; compression and encryption do so too')
-    .option('--new-repository', "create the manifest's repository again, after it was lost");
+    .option('--new-repository', "create the manifest's repository again, after it was lost")
+    .option(
+      '--take-over',
+      'continue the backups of the cluster from which this one was restored, which is gone',
+    );
   command.example(
     'pgorbit backup\npgorbit backup --compress zstd --key-file backup.key --to /srv/backups\npgorbit backup --to s3://backups/shop --source replica --rate 50MB\npgorbit backup --incremental --to /srv/backups',
   );
@@ -82,6 +87,7 @@ export const define: Define = (command) => {
         checkpoint,
         incremental,
         rate,
+        takeOver: options.takeOver,
       });
       const { system, info } = taken[0]!;
       const { store } = system;

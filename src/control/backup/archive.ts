@@ -36,6 +36,7 @@ export async function archiveOf(
     store: request.store,
     zstd: request.zstd,
     cluster: cluster.name,
+    clusterId: cluster.id,
     group: first.name,
     signal: control.signal,
     find: async () => {

@@ -4,6 +4,7 @@ import type { ClusterState } from '../cluster.ts';
 
 export const stateOf = (known: () => KnownCluster): ClusterState => ({
   name: known().document.spec.cluster,
+  id: known().clusterId,
   authorities: known().authorities,
   status: async () => known().status,
   document: async () => known().document,

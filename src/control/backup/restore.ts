@@ -3,8 +3,11 @@ import { postgresAccount } from '../../system/account.ts';
 import { chmod, mkdir } from 'node:fs/promises';
 import { placeIn } from '../../agent/host/storage.ts';
 import { dirname, join } from 'node:path';
-import { readTimelines } from '../../backup/holdings.ts';
+import { readDescriptions, readTimelines } from '../../backup/holdings.ts';
+import { ifDamaged } from '../../backup/info.ts';
 import { checkRestorable, restoreData, type RestoreOptions } from '../../backup/restore/restore.ts';
+import { copyNote } from '../../backup/restore/copy-note.ts';
+import { targetIn } from '../../backup/rivals.ts';
 import { settleCopy } from '../../backup/restore/settle.ts';
 import { type Target, backupAmong, describeTarget } from '../../backup/restore/target.ts';
 import { chainOf, type Verdict } from '../../backup/verify.ts';
@@ -68,10 +71,13 @@ export async function chooseRestore(
           hint: 'leave out --to; with --group, a single group is restored to any moment',
         },
       );
+    // A backup that is named has all its WAL.
+    if (wanted === 'latest') for (const { system } of parts) await targetIn(system, wanted, target);
     return { parts, target: { kind: 'name', name: parts[0]!.info.sharded!.point } };
   }
   const system = await chooseInSuccession(store, whose, wanted, target);
-  return { parts: [{ system, info: await backupFor(system, wanted, target) }], target };
+  const meant = await targetIn(system, wanted, target);
+  return { parts: [{ system, info: await backupFor(system, wanted, meant) }], target: meant };
 }
 
 /**
@@ -197,7 +203,13 @@ async function makeData(
   };
   await (await openVolume(dirname(place.dir), 'copy', account)).createMember(place.dir, marker);
   await chmod(place.dir, 0o755);
+  // If the copy takes over the repository, its timeline must be the highest there.
+  const { histories } = await readTimelines(system, (await readDescriptions(system)).infos).catch(
+    ifDamaged({ histories: [] }),
+  );
   await restoreShowing(progress, {
+    timeline: Math.max(1, ...histories.map(({ timeline }) => timeline)) + 1,
+    note: copyNote(new Date()),
     system,
     verdict,
     target,

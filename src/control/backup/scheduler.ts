@@ -6,6 +6,7 @@
 import type { ScheduleNews, ScheduleOrders } from '../../agent/host/backups.ts';
 import { readCoverage, type Coverage } from '../../backup/coverage.ts';
 import { ifDamaged } from '../../backup/info.ts';
+import { OfAnotherCluster, readOwner } from '../../backup/owner.ts';
 import { pruneBackups } from '../../backup/remove.ts';
 import { SystemFolder } from '../../backup/repository.ts';
 import { relativesOf } from '../../backup/succession.ts';
@@ -87,7 +88,7 @@ export class Scheduler {
       const system = SystemFolder.of(store, document.spec.cluster, group, systemIdentifier);
       const pause = store.local('.') === null ? LOOK_MS.bucket : LOOK_MS.folder;
       while (!control.signal.aborted) {
-        const { job, due } = await this.#look(system);
+        const { job, due } = await this.#look(system, await this.#barred(system));
         if (job !== null && (await this.#attempt(system, job))) return;
         const untilDue = (due?.at ?? Infinity) - Date.now();
         if (job !== 'prune' || this.#pruneAt < Date.now())
@@ -96,6 +97,19 @@ export class Scheduler {
     } catch (error) {
       if (!control.signal.aborted) this.#tell({ ended: this.#task, error: toReport(error) });
     }
+  }
+
+  /**
+   * The jobs that have to wait until the archiver has claimed the folder, because it may be that of
+   * this cluster's source. An archiver that finds no room has been admitted.
+   */
+  async #barred(system: SystemFolder): Promise<Job[]> {
+    const { clusterId, status, group } = this.#orders();
+    const owner = await readOwner(system);
+    if (owner !== null && owner.clusterId !== clusterId) throw new OfAnotherCluster(system);
+    const { archive } = status.groups.find(({ name }) => name === group) ?? {};
+    const isAdmitted = owner !== null || archive?.error?.code === 'volume-full';
+    return isAdmitted ? [] : ['backup', 'test', 'prune'];
   }
 
   /** Tells the agent what the repository has, and returns what is to be done now. */

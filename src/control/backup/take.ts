@@ -16,7 +16,7 @@ import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 import { formatBytes, formatMs } from '../units.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 
-export interface TakeRequest extends Pick<TakeOptions, 'extend' | 'bundling'> {
+export interface TakeRequest extends Pick<TakeOptions, 'extend' | 'bundling' | 'takeOver'> {
   store: Store;
   group: string | undefined;
   /** `primary`, `replica` or a member's name. By default the primary, unless it is damaged. */
@@ -58,6 +58,8 @@ export async function takeOf(
     const made = await takeBackup({
       store: request.store,
       cluster: cluster.name,
+      clusterId: cluster.id,
+      takeOver: request.takeOver,
       group: name,
       checkpoint: request.checkpoint,
       incremental: request.incremental,

@@ -6,6 +6,7 @@ import { beginTimeline, type Recovery } from '../../../backup/restore/recover.ts
 import { checkRestorable } from '../../../backup/restore/restore.ts';
 import { settleCopy } from '../../../backup/restore/settle.ts';
 import { parseTarget } from '../../../backup/restore/target.ts';
+import { targetIn } from '../../../backup/rivals.ts';
 import { refuseBeforeFirstBackup, refuseOtherSystem } from '../../../backup/succession.ts';
 import { outlineStored } from '../../../backup/verify.ts';
 import { ARCHIVE_SLOT } from '../../../decide/group/goals.ts';
@@ -84,7 +85,7 @@ async function fromBackup(
   progress.step('choose a backup');
   const store = await repositoryOf(control, '--from', source.repository, source.options);
   const system = SystemFolder.of(store, cluster, group, systemIdentifier);
-  const target = parseTarget(source.target, source.timeline);
+  const target = await targetIn(system, source.backup, parseTarget(source.target, source.timeline));
   await refuseOtherSystem(system, target);
   await refuseBeforeFirstBackup(system);
   if ((await system.labels()).length === 0)

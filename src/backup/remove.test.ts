@@ -1,0 +1,31 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { errorOf, smallDisk } from '../system/testing/fixtures.ts';
+import { readHorizon } from './holdings.ts';
+import { encodeInfo } from './info.ts';
+import { pruneBackups } from './remove.ts';
+import { openRepository, SystemFolder } from './repository.ts';
+import { described } from './testing/described.ts';
+
+it.skipIf(process.getuid?.() !== 0)(
+  'a full repository is locked and pruned (needs root for tmpfs)',
+  async () => {
+    const disk = smallDisk(1);
+    const store = await openRepository(join(disk, 'repository'), { make: true });
+    const system = SystemFolder.of(store, 'shop', 'main', '7');
+    const info = described(0, { startLsn: '0/300028', stopLsn: '0/300100' });
+    await store.put(system.key('backups', info.label, 'backup.json'), encodeInfo(info));
+    const names = [1, 2, 3].map((n) => `00000001000000000000000${n}`);
+    for (const name of names) await store.put(system.key('wal', name), Buffer.from('WAL'));
+    expect(() => writeFileSync(join(disk, 'other'), Buffer.alloc(1 << 20))).toThrow('ENOSPC');
+
+    const held = await system.lock('a test');
+    expect(await errorOf(pruneBackups(system, 1))).toMatchObject({ code: 'locked' });
+    held.check();
+    await held.release();
+    expect(await pruneBackups(system, 1)).toMatchObject({ segments: names.slice(0, 2) });
+    expect(await system.archived()).toEqual(names.slice(2));
+    expect(await readHorizon(system)).toEqual(new Map([[1, 0x300000n]]));
+  },
+);

@@ -1,0 +1,183 @@
+/**
+ * Releases before 0.3.0 let a restored copy write to the folder of its source. The highest timeline
+ * of such a folder need not be the cluster's present, so neither a restore nor retention may assume
+ * that.
+ */
+import type { BackupInfo } from '../contract/backups.ts';
+import { PgorbitError } from '../system/errors.ts';
+import { parseLsn } from '../system/lsn.ts';
+import {
+  historyFileName,
+  isAncestor,
+  parseHistory,
+  type TimelineHistory,
+  type WalPoint,
+} from '../wal/history.ts';
+import { readComplete } from './archive/complete.ts';
+import { withExactEnd } from './archive/end.ts';
+import { readDescriptions, readTimelines } from './holdings.ts';
+import { generationIn } from './incremental/lineage.ts';
+import { ifDamaged } from './info.ts';
+import { readOwner } from './owner.ts';
+import type { SystemFolder } from './repository.ts';
+import { abandonmentIn, timelineOf } from './restore/abandoned.ts';
+import { isSameHistory } from './restore/copy-note.ts';
+import type { Target } from './restore/target.ts';
+import { chainOf } from './verify.ts';
+
+/** A position that a primary has reached; `at` is a time at which it certainly was one. */
+type Trace = WalPoint & { at?: number };
+
+interface Evidence {
+  present: TimelineHistory;
+  histories: readonly TimelineHistory[];
+  /** The timelines whose history is in the WAL archive, and timeline 1. */
+  archived: ReadonlySet<number>;
+  traces: readonly Trace[];
+  /** A person has said that this timeline takes the place of all lower ones. */
+  confirmed: number;
+}
+
+/**
+ * The timelines that go on outside the present history, unless a restore in place or a failover
+ * explains that. After a failover the archive follows the new timeline, and the old one stops. Pure.
+ */
+function rivalsAmong({ present, histories, archived, traces, confirmed }: Evidence): number[] {
+  const left = histories.flatMap(({ parents }) => parents.flatMap((e) => abandonmentIn(e) ?? []));
+  const isRival = (trace: Trace): boolean =>
+    !isAncestor(present, trace) &&
+    trace.timeline >= confirmed &&
+    !left.some(({ timeline }) => timeline >= trace.timeline) &&
+    (!archived.has(present.timeline) ||
+      !archived.has(trace.timeline) ||
+      traces.some(
+        ({ timeline, at = Infinity }) => timeline > trace.timeline && at < (trace.at ?? 0),
+      ));
+  return [...new Set(traces.filter(isRival).map(({ timeline }) => timeline))];
+}
+
+interface Rivalry {
+  /** Names the histories, and the backups of each. */
+  text: string;
+  /** The backups on a timeline whose number stands for another history in the WAL archive. */
+  misfits: string[];
+  /** Whether two histories have the same timeline number. */
+  sharesNumber: boolean;
+}
+
+/** Null if the folder has one history. Damage is left to those who need the damaged file. */
+async function readRivalry(
+  system: SystemFolder,
+  infos: readonly BackupInfo[],
+): Promise<Rivalry | null> {
+  const { histories } = await readTimelines(system, infos).catch(ifDamaged({ histories: [] }));
+  const [present] = histories
+    .filter(({ parents }) => parents.length > 0)
+    .sort((a, b) => b.timeline - a.timeline);
+  if (present === undefined) return null;
+  const names = new Set(await system.archived());
+  const numbers = histories.map(({ timeline }) => timeline);
+  const archived = new Set([1, ...numbers.filter((one) => names.has(historyFileName(one)))]);
+  const differing: BackupInfo[] = [];
+  for (const info of infos) {
+    const known = histories.find(({ timeline }) => timeline === info.timeline);
+    const own = known && (await historyOf(system, info).catch(ifDamaged(null)));
+    if (own && !isSameHistory(own, known)) differing.push(info);
+  }
+  const traces: Trace[] = infos.map(({ timeline, stopLsn, startedAt }) => ({
+    timeline,
+    lsn: parseLsn(stopLsn),
+    at: Date.parse(startedAt),
+  }));
+  // Verification reports a damaged complete.json.
+  const complete = await readComplete(system).catch(() => null);
+  if (complete !== null) traces.push({ ...complete, lsn: parseLsn(complete.lsn) });
+  if (!archived.has(present.timeline)) {
+    const timeline = Math.max(...archived);
+    const end = await archiveEnd(system, infos, timeline).catch(ifDamaged(null));
+    if (end !== null) traces.push(end);
+  }
+  const confirmed = (await readOwner(system))?.confirmed ?? 0;
+  const rivals = rivalsAmong({ present, histories, archived, traces, confirmed });
+  if (rivals.length + differing.length === 0) return null;
+  const line = (what: string, backups: readonly BackupInfo[]): string =>
+    `${what} (${backups.map(({ label }) => label).join(', ') || 'no backup'})`;
+  const on = (timeline: number): BackupInfo[] =>
+    infos.filter((info) => info.timeline === timeline && !differing.includes(info));
+  const all = new Set([...rivals, ...differing.map(({ timeline }) => timeline), present.timeline]);
+  return {
+    text: `${system.path()} holds the histories of more than one cluster, as if a restored copy had written there: ${[
+      ...[...all].map((timeline) => line(`timeline ${timeline}`, on(timeline))),
+      ...differing.map((info) => line(`another timeline ${info.timeline}`, [info])),
+    ].join('; ')}`,
+    misfits: differing.flatMap(({ label, timeline }) => (archived.has(timeline) ? label : [])),
+    sharesNumber: differing.length > 0,
+  };
+}
+
+async function historyOf(system: SystemFolder, info: BackupInfo): Promise<TimelineHistory | null> {
+  const file = historyFileName(info.timeline);
+  if (!info.wal.some(({ name }) => name === file)) return null;
+  const { get } = generationIn(system.store, system.key('backups', info.label), info);
+  const text = await get(`pg_wal/${file}`);
+  return text && parseHistory(info.timeline, text.toString('utf8'));
+}
+
+/** How far the archived WAL of `timeline` leads from the newest backup before it. */
+async function archiveEnd(
+  system: SystemFolder,
+  infos: readonly BackupInfo[],
+  timeline: number,
+): Promise<WalPoint | null> {
+  const info = infos.findLast((one) => one.timeline <= timeline);
+  if (info === undefined) return null;
+  const chain = await chainOf(system, info, { timeline });
+  if (chain.abandoned) return null;
+  const beyondGap = chain.missing.length > 0 ? chain.segments.at(-1)?.start : undefined;
+  return { timeline, lsn: beyondGap ?? (await withExactEnd(system, info, chain)).end };
+}
+
+const SETTLE =
+  "`pgorbit backup rm BACKUP` removes the copy's backups; if the newest timeline is the cluster's own, run `pgorbit backup --take-over` there";
+
+export const hasRivals = async (
+  system: SystemFolder,
+  infos: readonly BackupInfo[],
+): Promise<boolean> => (await readRivalry(system, infos)) !== null;
+
+/** @throws `unsafe` if it is not known which history is the cluster's */
+export async function refusePruningRivals(
+  system: SystemFolder,
+  infos: readonly BackupInfo[],
+): Promise<void> {
+  const found = await readRivalry(system, infos);
+  if (found !== null)
+    throw new PgorbitError('unsafe', `nothing is removed, because ${found.text}`, { hint: SETTLE });
+}
+
+/**
+ * The target, on the history that it means. A time before a copy took over means its source.
+ * @param wanted the label of a backup, or `latest`
+ * @throws `unsafe` if two histories could be meant
+ */
+export async function targetIn(
+  system: SystemFolder,
+  wanted: string,
+  target: Target,
+): Promise<Target> {
+  const { infos } = await readDescriptions(system);
+  const found = await readRivalry(system, infos);
+  if (found !== null) {
+    const isNamed = wanted !== 'latest' && !found.misfits.includes(wanted);
+    if (target.timeline === undefined || (found.sharesNumber && !isNamed))
+      throw new PgorbitError('unsafe', found.text, {
+        hint: `name the one that you mean: \`pgorbit restore BACKUP --timeline NUMBER\`. ${SETTLE}`,
+      });
+  }
+  if (target.kind !== 'time' || target.timeline !== undefined) return target;
+  const from = (await readOwner(system))?.takeovers?.find(({ at }) => at > target.ms)?.from;
+  if (from === undefined) return target;
+  const { histories } = await readTimelines(system, infos);
+  const before = histories.filter(({ timeline }) => timeline <= from);
+  return { ...target, timeline: timelineOf(before, { ms: target.ms })?.timeline ?? from };
+}
