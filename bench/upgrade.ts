@@ -11,7 +11,7 @@ import { fullBuild } from '../src/engine/testing/full-builds.ts';
 import { PgorbitError } from '../src/system/errors.ts';
 import { memberDir } from '../src/system/home.ts';
 import { TestCluster } from '../test/support/cluster.ts';
-import { LONG_LEASE, quorumManifest, sharedManifest } from '../test/support/manifest.ts';
+import { quorumManifest, sharedManifest } from '../test/support/manifest.ts';
 import { makeTestVolume } from '../test/support/volume.ts';
 import type { Bench, BenchContext, Row } from './lib/bench.ts';
 import type { Fs } from './lib/loaded-volume.ts';
@@ -126,7 +126,7 @@ async function measure({ say }: BenchContext, { group, fs, gb }: Case): Promise<
     const common = { version: VERSION, bin: oldBin, firstPort, settings: SETTINGS };
     const manifest =
       volume === null
-        ? quorumManifest({ ...common, electionTimeout: LONG_LEASE })
+        ? quorumManifest(common)
         : sharedManifest({ ...common, volume: volume.path, replicas: 0, hosts: 2 });
     const router = `    router: { rw: ${firstPort + 35} }\n    members:`;
     await cluster.up(manifest.replace('    members:', router));

@@ -22,6 +22,7 @@ import {
   nobodyIsRecalled,
   oneVoteElects,
   onlyTheFirstPredecessor,
+  onlyTheManifestsTimeout,
   removedPredecessorsGoAtOnce,
   votersChangeAtOnce,
 } from './bites.ts';
@@ -192,6 +193,26 @@ describe('the simulation finds a violation: without', () => {
     [
       'the lease, two members accept writes',
       { topology: 'local-async', rules: { lease: false } },
+      ['two-writers'],
+    ],
+    [
+      'naming the member and the term in an answer, a primary that was replaced goes on',
+      {
+        topology: 'local-async',
+        rules: { grantNames: false },
+        faults: ['isolate-primary', 'lose-messages'],
+      },
+      ['two-writers'],
+    ],
+    [
+      'the recorded timeout, a lease outlasts a lower election_timeout',
+      {
+        topology: 'local-async',
+        decide: onlyTheManifestsTimeout,
+        tunes: true,
+        wishes: 'none',
+        faults: ['isolate-primary'],
+      },
       ['two-writers'],
     ],
     [

@@ -45,6 +45,11 @@ export const onlyTheFirstPredecessor = changed((_, after) =>
       },
 );
 
+export const onlyTheManifestsTimeout = changed((_, after, { spec }) => ({
+  ...after,
+  electionTimeoutMs: spec.electionTimeoutMs,
+}));
+
 export const crashedPrimaryComesBackAsItIs = changed((before, after) => {
   const { promotion } = before;
   if (promotion === null || after.promotion !== null) return after;

@@ -4,6 +4,7 @@
  */
 import { checkProgress } from './check/progress.ts';
 import { unsettled } from './check/settled.ts';
+import { checkCalm } from './check/calm.ts';
 import { Faults, type FaultName, type FreezeIn } from './faults/faults.ts';
 import { bringBack, loseHosts } from './faults/losses.ts';
 import { Prng } from './kernel/prng.ts';
@@ -11,6 +12,7 @@ import { Violation } from './kernel/violation.ts';
 import { startClients } from './people/load.ts';
 import { startMaintainer } from './people/maintainer.ts';
 import { startRestorer } from './people/restorer.ts';
+import { startTuner, startUpgrades } from './people/tuner.ts';
 import { Users, type Wishes } from './people/users.ts';
 import { drawTopology, type TopologyName } from './world/topology.ts';
 import { World, type WorldOptions } from './world/world.ts';
@@ -26,6 +28,8 @@ export interface RunOptions extends WorldOptions {
   losesHosts?: boolean;
   /** The kind of user requests. The default is all of them. */
   wishes?: Wishes;
+  /** Whether `election_timeout` changes during the faults. By default, the seed chooses. */
+  tunes?: boolean;
   /** The kind of group. By default, the seed chooses. */
   topology?: TopologyName;
 }
@@ -51,6 +55,9 @@ const PEACE_MS = 1_200_000;
 /** The group must then stay healthy for this long. */
 const CALM_MS = 15_000;
 const LOOK_MS = 100;
+/** The shares of the runs with agents of two releases, and with changes of `election_timeout`. */
+const MIXED = 0.2;
+const TUNING = 0.25;
 /** The share of the runs with restores in place. */
 const RESTORING = 0.2;
 /** The share of the runs on local storage in which some hosts stay away after the faults. */
@@ -61,7 +68,9 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
   const random = new Prng(seed, 'run');
   const topology = drawTopology(seed, random, options.topology ?? null);
   const { storageHost } = topology;
-  const world = new World(options, topology);
+  const tuner = new Prng(seed, 'tuner');
+  const mayVary = options.wishes === undefined && options.faults === undefined;
+  const world = new World({ mixed: mayVary && tuner.chance(MIXED), ...options }, topology);
   const outcome = (violation: Outcome['violation']): Outcome => ({
     seed,
     topology: topology.name,
@@ -92,6 +101,8 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
     const maintainer = new Prng(seed, 'maintainer');
     const isFree = options.wishes === undefined && options.faults === undefined;
     if (isFree && maintainer.chance(0.3)) startMaintainer(world, maintainer);
+    if (options.tunes ?? (mayVary && tuner.chance(TUNING))) startTuner(world, tuner);
+    startUpgrades(world, tuner);
     const restorer = new Prng(seed, 'restorer');
     const mayRestore = isFree && storageHost === null && Object.values(world.rules).every(Boolean);
     if (mayRestore && restorer.chance(RESTORING)) startRestorer(world, restorer);
@@ -109,6 +120,7 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
       bringBack(world);
     }
     await settle(world, users, clientsRest);
+    await checkCalm(world, new Prng(seed, 'hiccups'));
     return outcome(null);
   } catch (error) {
     if (!(error instanceof Error)) throw error;

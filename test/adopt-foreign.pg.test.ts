@@ -168,7 +168,6 @@ groups:
   main:
     storage: local
     commit: quorum
-    election_timeout: 5s
     router: { rw: ${port(20)}, ro: ${port(21)}, split: ${port(22)}, workers: 1 }
     archive: ${repository}
     members:

@@ -33,7 +33,7 @@ describe.skipIf(lacking !== null)(
           { length: hosts },
           (_, i) => `  h${i + 1}: { address: 127.0.0.1, port: ${port + i} }`,
         ),
-        'groups:\n  main:\n    storage: local\n    commit: async\n    election_timeout: 15s',
+        'groups:\n  main:\n    storage: local\n    commit: async',
         '    settings: { shared_buffers: 16MB }\n    members:',
         ...members.map(
           (host, i) =>

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { MemberStatus } from '../src/model/api.ts';
 import { askMember, targetsIn } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
-import { LONG_LEASE, quorumManifest, sharedManifest } from './support/manifest.ts';
+import { quorumManifest, sharedManifest } from './support/manifest.ts';
 import { Writer } from './support/writer.ts';
 import { EVERYTHING, ONLY_WITH_ALL, longTest, onVersion } from './support/versions.ts';
 
@@ -31,7 +31,6 @@ longTest(
     try {
       await cluster.up(
         quorumManifest({
-          electionTimeout: LONG_LEASE,
           cluster: 'refused',
           version: 18,
           firstPort: cluster.firstPort,
@@ -74,7 +73,6 @@ describe
       cluster = await TestCluster.open();
       await cluster.up(
         quorumManifest({
-          electionTimeout: LONG_LEASE,
           cluster: 'allowed',
           version,
           settings,

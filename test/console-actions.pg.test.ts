@@ -37,7 +37,6 @@ beforeAll(async () => {
       firstPort,
       settings,
       archive: join(folder, 'backups'),
-      electionTimeout: '20s',
     }),
   );
   script = await Script.open(cluster, 'operator');

@@ -35,9 +35,7 @@ beforeAll(async () => {
   const manifest = sharedManifest({ volume, firstPort, settings: { shared_buffers: '16MB' } });
   [browser] = await Promise.all([
     TestBrowser.open(),
-    cluster.up(
-      manifest.replace('commit: async', `commit: async\n    election_timeout: 30s\n    ${router}`),
-    ),
+    cluster.up(manifest.replace('commit: async', `commit: async\n    ${router}`)),
   ]);
 });
 

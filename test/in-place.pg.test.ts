@@ -9,7 +9,7 @@ import { parseLsn } from '../src/system/lsn.ts';
 import { memberDir } from '../src/system/home.ts';
 import { askMember, targetsIn } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
-import { LONG_LEASE, quorumManifest, sharedManifest } from './support/manifest.ts';
+import { quorumManifest, sharedManifest } from './support/manifest.ts';
 import { EVERYTHING, longTest, ONLY_WITH_ALL, onVersion } from './support/versions.ts';
 import { Writer } from './support/writer.ts';
 
@@ -75,7 +75,6 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i with a router', (v
     const archive = `{ to: ${join(folder, 'backups')} }\n    router: { rw: ${firstPort + 35} }`;
     await cluster.up(
       quorumManifest({
-        electionTimeout: LONG_LEASE,
         version,
         firstPort,
         archive,

@@ -36,7 +36,7 @@ async function refusal(cluster: TestCluster, ...args: string[]): Promise<string>
 describe('three replicas with quorum commit', () => {
   let cluster: TestCluster;
   const manifest = (keysOfN3 = ''): string =>
-    quorumManifest({ firstPort: cluster.firstPort, electionTimeout: '10s' })
+    quorumManifest({ firstPort: cluster.firstPort })
       .replace('role: logger', `role: replica${keysOfN3}`)
       .replace(
         '    members:',
@@ -136,7 +136,7 @@ describe('other members and storage', () => {
     async () => {
       const cluster = await open(
         ({ firstPort }) =>
-          `${quorumManifest({ firstPort, electionTimeout: '10s' })}      s1: { host: h1, role: standby, port: ${firstPort + 25} }\n`,
+          `${quorumManifest({ firstPort })}      s1: { host: h1, role: standby, port: ${firstPort + 25} }\n`,
       );
       for (const member of ['n3', 's1', 'n1']) await cluster.must('stop', member, '--force');
       expect(Object.keys(await cluster.pids())).toEqual(['n2']);

@@ -10,7 +10,6 @@ import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf } from './support/connect.ts';
 import { NEW_BIN, OLD_BIN, UPGRADE } from './support/major-upgrade.ts';
-import { LONG_LEASE } from './support/manifest.ts';
 import { mustRun, startProgram } from './support/program.ts';
 
 const ENDPOINTS = ['rw', 'ro', 'split'] as const;
@@ -108,7 +107,6 @@ groups:
   main:
     storage: local
     commit: async
-    election_timeout: ${LONG_LEASE}
     archive: ${repository}
     settings: { shared_buffers: 16MB }
     router: { ${ports}, wait: 10min }

@@ -122,7 +122,6 @@ groups:
   main:
     storage: local
     commit: quorum
-    election_timeout: 10s
     settings: { shared_buffers: 16MB }
     members: { n1: { host: h1, role: primary }, n2: { host: h2 }, n3: { host: h3, role: logger } }
 `,

@@ -8,7 +8,7 @@ import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf } from './support/connect.ts';
 import { amcheck, dumpOf, SAMPLE, UPGRADE } from './support/major-upgrade.ts';
-import { LONG_LEASE, quorumManifest, sharedManifest } from './support/manifest.ts';
+import { quorumManifest, sharedManifest } from './support/manifest.ts';
 import { runProgram } from './support/program.ts';
 
 const LONG = { timeout: 600_000 };
@@ -28,7 +28,7 @@ async function open(manifest: (cluster: TestCluster) => string): Promise<TestClu
 }
 
 const quorum = ({ firstPort }: TestCluster): string =>
-  quorumManifest({ version: 15, firstPort, settings, electionTimeout: LONG_LEASE });
+  quorumManifest({ version: 15, firstPort, settings });
 
 const standby = ({ firstPort }: TestCluster, number: number, rest: string): string =>
   `      s${number}: { role: standby, port: ${firstPort + 25 + number}, ${rest} }\n`;

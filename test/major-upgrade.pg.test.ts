@@ -8,7 +8,7 @@ import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { targetsOf } from './support/connect.ts';
 import { amcheck, dumpOf, NEW_BIN, OLD_BIN, SAMPLE, UPGRADE } from './support/major-upgrade.ts';
-import { LONG_LEASE, quorumManifest, sharedManifest } from './support/manifest.ts';
+import { quorumManifest, sharedManifest } from './support/manifest.ts';
 import { runProgram } from './support/program.ts';
 import { EVERYTHING, longTest, ONLY_WITH_ALL } from './support/versions.ts';
 import { Writer } from './support/writer.ts';
@@ -61,7 +61,7 @@ describe.skipIf(quorum.skip)(`${quorum.name}`, () => {
   beforeAll(async () => {
     cluster = await TestCluster.open();
     const { firstPort } = cluster;
-    await fill(quorumManifest({ version: 15, firstPort, settings, electionTimeout: LONG_LEASE }));
+    await fill(quorumManifest({ version: 15, firstPort, settings }));
   });
   afterAll(() => cluster?.destroy());
 

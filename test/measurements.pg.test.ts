@@ -22,10 +22,7 @@ beforeAll(async () => {
   cluster = await TestCluster.open();
   const { firstPort } = cluster;
   const router = `    router: { rw: ${firstPort + 30}, ro: ${firstPort + 31}, split: ${firstPort + 32} }`;
-  manifest = quorumManifest({ firstPort, electionTimeout: '10s' }).replace(
-    '    members:',
-    `${router}\n$&`,
-  );
+  manifest = quorumManifest({ firstPort }).replace('    members:', `${router}\n$&`);
   await cluster.up(manifest);
   browser = await TestBrowser.open();
   page = await browser.login(cluster);

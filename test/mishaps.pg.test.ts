@@ -28,8 +28,6 @@ beforeAll(async () => {
     quorumManifest({
       cluster: 'mishaps',
       version: 18,
-      // By default, the primary loses its lease if a busy machine delays the agents for 1.6 s.
-      electionTimeout: '15s',
       settings: { max_wal_senders: 5, wal_level: 'logical' },
       firstPort: cluster.firstPort,
     }),

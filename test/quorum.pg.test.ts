@@ -376,8 +376,6 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
   );
 
   test('without a majority nothing is acknowledged, and the group continues when the majority returns', async () => {
-    const leaseEvents = async () =>
-      (await cluster.events()).filter(({ message }) => message.includes('n1 at once: its lease'));
     await fromN1();
     const others = [...(await processesOf(cluster, 'h2')), ...(await processesOf(cluster, 'h3'))];
     const writer = await Writer.start({ targets: () => targets, sessions: 2 });
@@ -385,7 +383,6 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
       await expect
         .poll(() => writer.acknowledgements.count, { timeout: WRITABLE_MS })
         .toBeGreaterThan(50);
-      const known = (await leaseEvents()).length;
       signal(others, 'SIGSTOP');
       await sleep(1_000);
       const { count } = writer.acknowledgements;
@@ -394,9 +391,6 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
       const before = performance.now();
       signal(others, 'SIGCONT');
       await writer.acknowledgedAfter(before, WRITABLE_MS);
-      await expect
-        .poll(async () => (await leaseEvents()).length, { timeout: WRITABLE_MS })
-        .toBeGreaterThan(known);
     } finally {
       signal(others, 'SIGCONT');
       await writer.stop();

@@ -7,7 +7,7 @@ import { ReplicationClient } from '../src/wire/replication-client.ts';
 import { longTest } from '../src/system/testing/long-tests.ts';
 import { readyLine } from '../src/router/ready.ts';
 import { TestCluster } from './support/cluster.ts';
-import { LONG_LEASE, quorumManifest } from './support/manifest.ts';
+import { quorumManifest } from './support/manifest.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
 
 let cluster: TestCluster;
@@ -17,7 +17,7 @@ const clients: Client[] = [];
 beforeAll(async () => {
   cluster = await TestCluster.open();
   const { firstPort } = cluster;
-  const plain = quorumManifest({ electionTimeout: LONG_LEASE, version: EMBEDDED_18, firstPort });
+  const plain = quorumManifest({ version: EMBEDDED_18, firstPort });
   const [rw, ro, split] = [firstPort + 35, firstPort + 36, firstPort + 37];
   manifest = plain.replace(
     /^( *)commit: quorum$/m,

@@ -18,7 +18,6 @@ import { cleanUpIn, temporaryFolder } from '../src/system/testing/fixtures.ts';
 import { longTest } from '../src/system/testing/long-tests.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
-import { LONG_LEASE } from './support/manifest.ts';
 
 describe.skipIf(!HAS_SEAWEEDFS)(`a repository in ${SEAWEEDFS}`, () => {
   const cleanup = cleanUpIn(afterAll);
@@ -37,7 +36,6 @@ hosts:
 groups:
   main:
     storage: local
-    election_timeout: ${LONG_LEASE}
     archive: { to: ${JSON.stringify(repository)}, flush: 1s }
     backup: { compression: zstd, key_file: ${key}, ${more} }
     members:

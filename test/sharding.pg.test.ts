@@ -6,7 +6,7 @@ import { describeEngines } from '../src/sharding/testing/engines.ts';
 import { longTest } from '../src/system/testing/long-tests.ts';
 import { TestCluster } from './support/cluster.ts';
 import { describeLeftovers } from './support/leftovers.ts';
-import { LONG_LEASE, quorumManifest } from './support/manifest.ts';
+import { quorumManifest } from './support/manifest.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
 import { audit, BANK, connect, runAt, Transfers } from './support/transfers.ts';
 
@@ -22,14 +22,12 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     cluster = await TestCluster.open();
     const { firstPort } = cluster;
     // The group main is a datanode with a replica and a logger.
-    manifest = `${quorumManifest({ electionTimeout: LONG_LEASE, version, firstPort })}
+    manifest = `${quorumManifest({ version, firstPort })}
   dn2:
     storage: local
-    election_timeout: ${LONG_LEASE}
     members: { d1: { host: h2, role: primary, port: ${firstPort + 30} } }
   gtm:
     storage: local
-    election_timeout: ${LONG_LEASE}
     sharding: { engine: ${engine}, datanodes: [main, dn2] }
     router: { rw: ${firstPort + 35}, ro: ${firstPort + 36}, split: ${firstPort + 37} }
     members: { g1: { host: h1, role: primary, port: ${firstPort + 31} } }

@@ -11,7 +11,6 @@ import { isAlive } from '../src/system/proc.ts';
 import { longTest } from '../src/system/testing/long-tests.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
-import { LONG_LEASE } from './support/manifest.ts';
 
 const WAIT = { timeout: 60_000, interval: 50 };
 
@@ -33,7 +32,6 @@ hosts: { h1: { address: 127.0.0.1, port: ${cluster.firstPort} } }
 groups:
   main:
     storage: local
-    election_timeout: ${LONG_LEASE}
     archive: ${repository}
     settings: { shared_buffers: 16MB }
     members:
@@ -138,7 +136,7 @@ longTest('tests each part of a sharded backup, of which there are no branches', 
   cluster = await TestCluster.open();
   const port = cluster.firstPort;
   const group = (member: string, at: number): string =>
-    `storage: local, election_timeout: ${LONG_LEASE}, settings: { shared_buffers: 16MB }, members: { ${member}: { host: h1, role: primary, port: ${port + at} } }`;
+    `storage: local, settings: { shared_buffers: 16MB }, members: { ${member}: { host: h1, role: primary, port: ${port + at} } }`;
   await cluster.up(`
 cluster: test
 engine: { kind: postgres, version: 15 }

@@ -13,7 +13,7 @@ import { isLocal } from '../src/wire/remote-tls.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { targetsOf } from './support/connect.ts';
-import { LONG_LEASE, quorumManifest, sharedManifest } from './support/manifest.ts';
+import { quorumManifest, sharedManifest } from './support/manifest.ts';
 import { longTest, onVersion } from './support/versions.ts';
 
 const address = Object.values(networkInterfaces())
@@ -28,7 +28,6 @@ describe.skipIf(address === undefined).each(onVersion(18))(
     beforeAll(async () => {
       cluster = await TestCluster.open();
       manifest = quorumManifest({
-        electionTimeout: LONG_LEASE,
         cluster: 'tls',
         version,
         firstPort: cluster.firstPort,

@@ -4,7 +4,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { askMember, targetsIn } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { makeInstallation, type Installation } from './support/installation.ts';
-import { LONG_LEASE, quorumManifest } from './support/manifest.ts';
+import { quorumManifest } from './support/manifest.ts';
 import { Writer } from './support/writer.ts';
 
 let cluster: TestCluster;
@@ -15,7 +15,6 @@ beforeAll(async () => {
   postgres = await makeInstallation(join(cluster.folder, 'postgres'), cluster.home);
   await cluster.up(
     quorumManifest({
-      electionTimeout: LONG_LEASE,
       firstPort: cluster.firstPort,
       version: 18,
       bin: postgres.bin,

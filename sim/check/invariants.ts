@@ -48,6 +48,8 @@ export class Invariants {
   #excused = false;
   /** The term that the last restore in place has begun. Earlier commits are given up. */
   #restoredIn = 0;
+  /** The highest term in which a server has accepted writes. */
+  #openedIn = 0;
 
   constructor(world: World) {
     this.#world = world;
@@ -82,8 +84,20 @@ export class Invariants {
    */
   opened(server: Server): void {
     if (this.#strays(server)) return;
+    this.#openedIn = Math.max(this.#openedIn, server.folder.marker.term);
     this.alone(server);
     this.#complete(server, 'accepts writes');
+  }
+
+  /** An agent lets a suspended server go on. No other one may have accepted writes meanwhile. */
+  continued(server: Server): void {
+    if (!server.open || this.#strays(server) || this.#world.spec.withoutMajority === 'run') return;
+    // An agent that has just started takes a server that hangs for a suspended one.
+    if (!server.process.frozen && this.#openedIn > server.folder.marker.term)
+      throw this.#violation(
+        'two-writers',
+        `${server.member} goes on, although term ${this.#openedIn} has had a primary`,
+      );
   }
 
   /**

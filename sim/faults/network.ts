@@ -54,6 +54,17 @@ export function isolate(world: World, host: string, ms: number): void {
   });
 }
 
+export function cutLink(world: World, one: string, other: string, ms: number): void {
+  const { network } = world;
+  world.trace(() => `fault: nothing passes between ${one} and ${other}`);
+  network.cut(one, other);
+  network.cut(other, one);
+  world.clock.after(ms, () => {
+    network.mend(one, other);
+    network.mend(other, one);
+  });
+}
+
 function cutBetween(
   world: World,
   random: Prng,

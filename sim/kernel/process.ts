@@ -6,12 +6,16 @@
 import type { Clock as SystemClock } from '../../src/system/clock.ts';
 import type { Clock } from './clock.ts';
 
+type Freezer = 'fault' | 'agent';
+
 export class SimProcess implements SystemClock {
   readonly name: string;
   readonly startedAt: number;
   alive = true;
   #frozenAt: number | null = null;
   #frozenForGood = false;
+  /** Who keeps the process frozen. The end of a fault does not undo what an agent has done. */
+  readonly #frozenBy = new Set<Freezer>();
   readonly #clock: Clock;
   readonly #isAsync: boolean;
   #attentiveSince: number;
@@ -32,7 +36,8 @@ export class SimProcess implements SystemClock {
     this.#held = [];
   }
 
-  freeze({ forGood = false } = {}): void {
+  freeze({ forGood = false, by = 'fault' }: { forGood?: boolean; by?: Freezer } = {}): void {
+    this.#frozenBy.add(by);
     this.#frozenForGood ||= forGood;
     this.#frozenAt ??= this.#clock.now;
   }
@@ -51,8 +56,9 @@ export class SimProcess implements SystemClock {
     return this.alive && !this.frozen ? this.#clock.now - this.#attentiveSince : 0;
   }
 
-  thaw(): void {
-    if (!this.frozen || this.#frozenForGood) return;
+  thaw(by: Freezer = 'fault'): void {
+    this.#frozenBy.delete(by);
+    if (!this.frozen || this.#frozenForGood || this.#frozenBy.size > 0) return;
     this.#frozenAt = null;
     this.#attentiveSince = this.#clock.now;
     for (let left = this.#held.length; left > 0; left -= 1) this.#clock.after(0, this.#runHeld);

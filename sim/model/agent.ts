@@ -5,8 +5,10 @@
 import { join } from 'node:path';
 import { Decider } from '../../src/agent/leading/decider.ts';
 import type { RecordAt } from '../../src/agent/documents.ts';
-import { Lease } from '../../src/agent/host/lease.ts';
-import { Reporter } from '../../src/agent/status/reporter.ts';
+import { grantsFor, Leases } from '../../src/agent/host/lease.ts';
+import { Reporter, type Sent } from '../../src/agent/status/reporter.ts';
+import { rivalsOf } from '../../src/decide/group/lease.ts';
+import type { LeaseGrant } from '../../src/model/report.ts';
 import type { Engine } from '../../src/engine/find.ts';
 import type { Step as LoggerStep } from '../../src/members/logger/next-step.ts';
 import { LoggerRunner } from '../../src/members/logger/runner.ts';
@@ -61,6 +63,9 @@ const NO_ACCOUNT = { user: null } as OsAccount;
 /** How late a timer of a real agent may fire, in milliseconds. */
 const LATE_MS = 100;
 
+/** How long a read from the leading agent may take. */
+const READ_MS = 2_000;
+
 const NO_ADDRESSES: string[] = [];
 
 type Runner = MemberRunner | LoggerRunner;
@@ -70,6 +75,11 @@ export class ModelAgent {
   readonly world: World;
   readonly host: string;
   readonly pid: number;
+  /**
+   * Whether the agent treats the lease as release 0.2.0 does: its answers have no grants, every answer
+   * renews its leases, and it ends a primary in place of suspending it. All else is the present code.
+   */
+  readonly isOld: boolean;
   readonly process: SimProcess;
   readonly raft: RaftNode;
   readonly runners = new Map<string, Runner>();
@@ -82,19 +92,20 @@ export class ModelAgent {
   };
   readonly #decider: Decider;
   readonly #reporter: Reporter;
-  readonly #lease: Lease;
+  readonly #leases: Leases;
   readonly #leaseBell: Bell;
   readonly #life: Lifecycle;
   readonly #lives = new Map<string, Lifecycle>();
   #updating = Promise.resolve();
   #storing: (() => void) | null = null;
   readonly #log: Log;
-  readonly #environment: Omit<MemberEnvironment, 'wake' | 'progressed'>;
+  readonly #environment: Omit<MemberEnvironment, 'wake' | 'progressed' | 'lease'>;
 
   constructor(world: World, host: string) {
     this.world = world;
     this.host = host;
     this.pid = world.nextPid();
+    this.isOld = world.old.has(host);
     const clock = new SimProcess(world.clock, host, true);
     this.process = clock;
     this.#leaseBell = new Bell(clock);
@@ -113,17 +124,17 @@ export class ModelAgent {
       host,
       process: { pid: this.pid, started: this.pid },
       reports: () => [...this.runners.values()].map((runner) => runner.report()),
-      leases: () => this.#lease.isNeeded,
+      leases: () => this.#leases.areNeeded,
       send: (id, request) => this.#send(id, request),
-      onTaken: () => this.#leaseBell.ring(),
+      onTaken: (sent, leases) => this.#taken(sent, leases),
       clock,
       log: this.#log,
     });
-    this.#lease = new Lease({
+    this.#leases = new Leases({
       host,
       view: this.view,
       clock,
-      acknowledgedMsAgo: () => this.#reporter.acknowledgedMsAgo(),
+      catchUp: () => this.#catchUp(),
     });
     this.#decider = new Decider({
       store: {
@@ -157,8 +168,6 @@ export class ModelAgent {
       secrets: SECRETS,
       log: this.#log,
       tell,
-      leased: () => !rules.lease || this.#lease.isValid(world.group),
-      justStarted: () => this.#lease.justStarted(world.group),
       superseded: () => false,
       current: () => !rules.current || this.isCurrent,
     };
@@ -272,20 +281,56 @@ export class ModelAgent {
       other?.process.deliver(() => {
         const known = other.raft.self();
         if (known) other.#decider.take(request);
+        const leases = other.#decider.isNewest(request)
+          ? grantsFor(other.view, request.reports)
+          : [];
+        const answer = { known, ...(!other.isOld && { leases }) };
         world.network.datagram(leader, host, () =>
-          this.process.deliver(() => this.#reporter.answered(id, known)),
+          this.process.deliver(() => this.#reporter.answered(id, answer)),
         );
       });
     });
   }
 
-  /** Makes the members act as soon as the lease begins or ends, and not only in their next round. */
+  #taken(sent: Sent, leases: readonly LeaseGrant[] | undefined): void {
+    const believesAll = this.isOld || !this.world.rules.grantNames;
+    this.#begin('taking the leases', async () => {
+      await this.#leases.answered(sent, believesAll ? grantsFor(this.view, sent.reports) : leases);
+      this.#leaseBell.ring();
+    });
+  }
+
+  /** A read of the consensus: asks the leader what is committed, and waits until that is here. */
+  async #catchUp(): Promise<boolean> {
+    const { world, host } = this;
+    const { leader } = this.raft;
+    let revision = Infinity;
+    if (leader !== null)
+      world.network.datagram(host, leader, () => {
+        const other = world.agents.get(leader);
+        other?.process.deliver(() => {
+          const committed = other.raft.committed.record?.revision ?? 0;
+          if (other.raft.self()) world.network.datagram(leader, host, () => (revision = committed));
+        });
+      });
+    const end = world.clock.now + READ_MS;
+    const isHere = (): boolean => (this.view.groups.get(world.group)?.revision ?? 0) >= revision;
+    while (!isHere() && world.clock.now < end) await this.pause(30, 20);
+    return isHere();
+  }
+
+  /** Makes the members act as soon as a lease begins or ends, and not only in their next round. */
   async #watchLease(): Promise<void> {
-    for (let before = false; ;) {
-      const left = this.#lease.left(this.world.group);
-      if (left > 0 !== before) for (const runner of this.runners.values()) runner.look();
-      before = left > 0;
-      await this.#leaseBell.wait(before ? left : Infinity);
+    for (const leased = new WeakSet<Runner>(); ;) {
+      let next = Infinity;
+      for (const [name, runner] of this.runners) {
+        const left = this.#leases.of(this.world.group, name).leftIn(runner.member.orders.term);
+        if (left > 0 !== leased.has(runner)) runner.look();
+        if (left <= 0) leased.delete(runner);
+        else leased.add(runner);
+        if (left > 0) next = Math.min(next, left);
+      }
+      await this.#leaseBell.wait(next);
       await this.pause(LATE_MS);
     }
   }
@@ -338,6 +383,7 @@ export class ModelAgent {
       systemIdentifier: record.systemIdentifier,
       addresses: NO_ADDRESSES,
       replicas: otherReplicas(record, name),
+      ...(!this.isOld && { rivals: rivalsOf(record, name) }),
       engine: ENGINE,
     };
     const running = this.runners.get(name);
@@ -360,9 +406,13 @@ export class ModelAgent {
       member: name,
       host,
     });
+    const lease = this.#leases.of(world.group, name);
     const runner = new (role === 'logger' ? WatchedLogger : WatchedMember)(
       place,
-      this.#environment,
+      {
+        ...this.#environment,
+        lease: world.rules.lease ? lease : { ...lease, leftIn: () => Infinity },
+      },
       orders,
       () => this.#reporter.soon(),
     );
@@ -377,6 +427,7 @@ export class ModelAgent {
     this.runners.set(name, runner);
     this.#lives.set(name, life);
     runner.start(life);
+    this.#reporter.soon();
   }
 
   /** Returns the goal without the conditions whose safety rules are switched off. */

@@ -20,6 +20,8 @@ type Effects =
   | 'findPostmaster'
   | 'startPostgres'
   | 'stopPostgres'
+  | 'suspendPostgres'
+  | 'continuePostgres'
   | 'killPostgres'
   | 'activityOf'
   | 'blockedChildOf'
@@ -97,6 +99,18 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
       return started(new ModelPostgres(world, { folder, port, home: dirname(socketDir) }));
     },
     stopPostgres: (postmaster, mode, ms, signal) => stop(running(postmaster), mode, ms, signal),
+    suspendPostgres(postmaster) {
+      const server = running(postmaster);
+      if (!rules.killsHung && server?.postmasterHangs) return;
+      // Release 0.2.0 ends a primary whose lease has expired.
+      if (agent.isOld) server?.kill();
+      else server?.process.freeze({ by: 'agent' });
+    },
+    continuePostgres(postmaster) {
+      const server = running(postmaster);
+      server?.process.thaw('agent');
+      if (server !== undefined) world.invariants.continued(server);
+    },
     killPostgres(postmaster) {
       if (rules.killsHung) running(postmaster)?.kill();
     },

@@ -11,6 +11,7 @@ export interface Rules {
   markAgain: boolean;
   compareAndSet: boolean;
   lease: boolean;
+  grantNames: boolean;
   promiseFirst: boolean;
   promiseCuts: boolean;
   promiseDurable: boolean;
@@ -45,6 +46,8 @@ export const ALL_RULES: Rules = {
   compareAndSet: true,
   /** An agent notices that its lease has expired. */
   lease: true,
+  /** An answer renews the lease only of the member and the term that it names. */
+  grantNames: true,
   /** A promise is stored and the upstream disconnected before the WAL position is read. */
   promiseFirst: true,
   /** A promise waits until the WAL receiver has exited. */
@@ -79,7 +82,7 @@ export const ALL_RULES: Rules = {
    * one.
    */
   runnerByRole: true,
-  /** A server whose postmaster does not pass an immediate shutdown on is killed. */
+  /** A server whose postmaster hangs is suspended and killed with all its processes. */
   killsHung: true,
   /** An agent asks the others before it votes or acknowledges with a disk that went back. */
   recovery: true,

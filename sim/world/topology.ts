@@ -62,7 +62,11 @@ export const standbySpec = (random: Prng, hosts: readonly string[]): MemberSpec 
  * @param name the kind of group, or null to let the seed choose.
  */
 export function drawTopology(seed: number, random: Prng, name: TopologyName | null): Topology {
-  const group = drawGroup(random, name?.replace('network', 'shared') as TopologyName | undefined);
+  const group = drawGroup(
+    random,
+    new Prng(seed, 'timeout'),
+    name?.replace('network', 'shared') as TopologyName | undefined,
+  );
   const own = new Prng(seed, 'storage host');
   const isDrawn = own.chance(0.5) && group.spec.storage === 'shared';
   if (!(name?.startsWith('network') ?? isDrawn)) return group;
@@ -77,7 +81,7 @@ export function drawTopology(seed: number, random: Prng, name: TopologyName | nu
   };
 }
 
-function drawGroup(random: Prng, name: TopologyName | undefined): Topology {
+function drawGroup(random: Prng, own: Prng, name: TopologyName | undefined): Topology {
   const drawn = random.weighted<TopologyName>([
     [5, 'shared-async'],
     [2, 'shared-quorum'],
@@ -123,6 +127,8 @@ function drawGroup(random: Prng, name: TopologyName | undefined): Topology {
     membershipTimeoutMs: random.pick([3_000, 15_000]),
     withoutMajority: random.chance(0.8) ? 'stop' : 'run',
     stallTimeoutMs: random.pick([3_000, 5_000, 15_000]),
+    // With the shorter timeout, more faults lead to a failover.
+    electionTimeoutMs: own.chance(0.6) ? 2_000 : GROUP.electionTimeoutMs,
     members,
   };
   if (storage === 'local' && random.chance(0.3)) spec.members[STANDBY] = standbySpec(random, hosts);

@@ -1,5 +1,6 @@
 /** The simulated world of one group: clock, network, disks and agents. */
-import { leaseMs, type Decision, type DecisionInput } from '../../src/decide/group/context.ts';
+import { FIRST_LEASE_MS } from '../../src/agent/host/lease.ts';
+import type { Decision, DecisionInput } from '../../src/decide/group/context.ts';
 import { decideGroup } from '../../src/decide/group/decide.ts';
 import type { Goal, GroupRecord } from '../../src/model/record.ts';
 import type { GroupSpec } from '../../src/model/spec.ts';
@@ -26,6 +27,8 @@ const ATTENTIVE_MS = 500;
 export interface WorldOptions {
   seed: number;
   rules?: Partial<Rules>;
+  /** Whether some agents are of release 0.2.0. */
+  mixed?: boolean;
   /** Wraps the decider, to remove a rule from it. */
   decide?: (input: DecisionInput) => Decision;
   /** Makes the keeper of the images, with a rule removed from it. */
@@ -71,6 +74,8 @@ export class World {
   /** Hosts whose disk hangs, and when the disk of each host last ceased to hang. */
   readonly disksHang = new Set<string>();
   readonly disksMendedAt = new Map<string, number>();
+  /** Hosts whose next agent behaves like one of release 0.2.0. */
+  readonly old: Set<string>;
   /** Hosts without power, and hosts with slow disks. */
   readonly off = new Set<string>();
   readonly slow = new Set<string>();
@@ -91,6 +96,8 @@ export class World {
     this.random = new Prng(options.seed, 'world');
     this.rules = { ...ALL_RULES, ...options.rules };
     this.hosts = hosts;
+    const releases = new Prng(options.seed, 'releases');
+    this.old = new Set(options.mixed ? hosts.filter(() => releases.chance(0.6)) : []);
     this.voters = voters;
     this.memberHosts = memberHosts;
     this.storage = storageHost && new StorageMachine(this, storageHost);
@@ -158,7 +165,7 @@ export class World {
 
   /**
    * Whether the agent of a host and its disk work, and it has had enough time to check its members since its start
-   * or last pause. A new agent lets a primary continue for the duration of a lease.
+   * or last pause. A new agent lets a primary continue for a moment without a lease.
    */
   attended(host: string): boolean {
     const process = this.agents.get(host)?.process;
@@ -167,7 +174,7 @@ export class World {
       !this.disksHang.has(host) &&
       this.clock.now - (this.disksMendedAt.get(host) ?? -Infinity) > ATTENTIVE_MS &&
       process.attentiveFor() > ATTENTIVE_MS &&
-      this.clock.now - process.startedAt > leaseMs(this.spec) + ATTENTIVE_MS
+      this.clock.now - process.startedAt > FIRST_LEASE_MS + ATTENTIVE_MS
     );
   }
 

@@ -22,6 +22,7 @@ import { routesOf, type CallName, type Calls } from './api/calls.ts';
 import { checkRequest } from './rpc/check-request.ts';
 import type { Identity } from './identity/ca.ts';
 import { Seal } from './identity/seal.ts';
+import { answerReport } from './leading/answer.ts';
 import { HostMembers } from './host/members.ts';
 import { carryOutRequest } from './api/member-request.ts';
 import { Primaries } from './live/primaries.ts';
@@ -288,6 +289,12 @@ export class Agent {
       ...common,
       volumes: this.volumes,
       onReport: () => this.#reporter.soon(),
+      onSuspended: () => this.#topology.update(),
+      catchUp: () =>
+        store.read(SPEC_KEY).then(
+          () => true,
+          () => false,
+        ),
       acknowledgedMsAgo: () => this.#reporter.acknowledgedMsAgo(),
       excused: () => this.#isTakingOver(),
       superseded: () => this.#gate.superseded(),
@@ -325,9 +332,13 @@ export class Agent {
         ...this.#addresses.report(),
         ...(this.recovery.recovering && { recovering: true }),
       }),
-      leases: () => this.members.lease.isNeeded || this.monitor.claims,
+      leases: () => this.members.leases.areNeeded || this.monitor.claims,
       send: (id, request) => this.#report(id, request),
-      onTaken: () => this.#taken(),
+      onTaken: (sent, leases) =>
+        life.run('taking the leases', async () => {
+          await this.members.leases.answered(sent, leases);
+          this.#leaseBell.ring();
+        }),
       clock: CLOCK,
       log: this.log,
     });
@@ -356,6 +367,7 @@ export class Agent {
           document: view.cluster?.document ?? null,
           records: [...view.groups.values()].map(({ record }) => record),
           status: this.#bulletin.newest,
+          suspended: this.members.suspended,
           informed: this.#leader !== null && view.obstacle() === null,
           socketDirOf: (group, member) => this.members.socketDirOf(group, member),
         }),
@@ -365,8 +377,7 @@ export class Agent {
 
   #handleStreams(): void {
     this.transport.handle({
-      report: (request) => this.#takeReport(request),
-      grant: (request) => this.#grant(request),
+      report: (request) => answerReport(this, request),
       reportAnswered: (...answer) => this.#reporter.answered(...answer),
       point: (point) => this.history.files.add(point),
       connected: () => {
@@ -638,24 +649,8 @@ export class Agent {
 
   #report(id: number, request: ReportRequest): void {
     const { self, leader } = this.store.leadership();
-    if (self) this.#reporter.answered(id, this.#takeReport(request), this.#grant(request));
+    if (self) this.#reporter.answered(id, answerReport(this, request));
     else if (leader !== null) this.transport.report(leader, id, request);
-  }
-
-  /** Called when a report was acknowledged, which renews the lease: reschedules its expiry. */
-  #taken(): void {
-    this.members.watchLease();
-    this.#leaseBell.ring();
-  }
-
-  #takeReport(request: ReportRequest): boolean {
-    if (!this.isDecider) return false;
-    this.decider.take(request);
-    return true;
-  }
-
-  #grant(request: ReportRequest): string[] {
-    return this.decider.isNewest(request) ? this.monitor.grant(request) : [];
   }
 
   /** The leadership has changed: report to the new leading agent at once. */

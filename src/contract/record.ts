@@ -173,6 +173,7 @@ export const GROUP_RECORD = format({
     term: number,
     primary: textOrNull,
     standbySite: flag,
+    electionTimeoutMs: optional(number),
     pausedSince: optional(text),
     promotion: nullable(promotion),
     voters: texts,

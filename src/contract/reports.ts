@@ -3,10 +3,12 @@ import { keptFolders, restoreReport } from './restore.ts';
 import type {
   ArchiveReport,
   CheckClaims,
+  LeaseGrant,
   MonitorReport,
   MemberProblem,
   MemberReport,
   Release,
+  Rivals,
   RouterReport,
 } from '../model/report.ts';
 import type { Activity, Rates, Sender } from '../model/live.ts';
@@ -122,6 +124,8 @@ const member = objectOf<MemberReport>({
   reached: nullable(word()),
   goalTerm: number,
   removal: optional(number),
+  rivals: optional(objectOf<Rivals>({ exist: boolean, removals: number })),
+  ended: flag,
   pausedSince: optional(text),
   sessions: numberOrNull,
   activity: optional(activity),
@@ -190,3 +194,11 @@ export const REPORT = format({
       : raw,
 });
 export type ReportRequest = Decoded<typeof REPORT>;
+
+/** The leases in the answer to a report. Agents before 0.3.0 send none. */
+export const LEASES = format({
+  version: 1,
+  schema: list(
+    objectOf<LeaseGrant>({ group: text, member: text, term: number, writes: boolean, ms: number }),
+  ),
+});

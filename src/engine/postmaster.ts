@@ -208,6 +208,29 @@ export async function stopPostgres(
 }
 
 /**
+ * Stops all processes of the server with SIGSTOP, the postmaster first. Their sessions stay open,
+ * and the kernel still accepts connections, but nobody gets an answer.
+ */
+export function suspendPostgres({ id }: Postmaster): void {
+  if (!isAlive(id) || !sendSignal(id.pid, 'SIGSTOP')) return;
+  // A process may start another one before the signal has reached it.
+  for (const stopped = new Set([id.pid]); ;) {
+    const more = withDescendants([id.pid]).filter((pid) => !stopped.has(pid));
+    if (more.length === 0) return;
+    for (const pid of more) {
+      sendSignal(pid, 'SIGSTOP');
+      stopped.add(pid);
+    }
+  }
+}
+
+/** Undoes suspendPostgres(), for the postmaster last. */
+export function continuePostgres({ id }: Postmaster): void {
+  if (!isAlive(id)) return;
+  for (const pid of withDescendants([id.pid]).toReversed()) sendSignal(pid, 'SIGCONT');
+}
+
+/**
  * Sends SIGKILL to all processes of the server, and does not wait. One that is blocked by a disk
  * remains until the disk answers, but executes nothing more.
  */

@@ -19,7 +19,7 @@ export const GROUP: Omit<GroupSpec, 'name' | 'volume' | 'settings' | 'members'> 
   failover: 'automatic',
   recloneAbove: 0.25,
   checkpoint: 'fast',
-  electionTimeoutMs: 2_000,
+  electionTimeoutMs: 5_000,
   electionDelayMs: 0,
   preferredPrimary: null,
   membershipTimeoutMs: 60_000,

@@ -132,7 +132,7 @@ describe('the differences between a cluster and a manifest', () => {
     const after = demo((s) => {
       const main = s.groups['main']!;
       Object.assign(main, {
-        electionTimeoutMs: 5000,
+        electionTimeoutMs: 2000,
         electionDelayMs: 90_000,
         preferredPrimary: 'n2',
         membershipTimeoutMs: 1500,
@@ -153,7 +153,7 @@ describe('the differences between a cluster and a manifest', () => {
     });
     expect(lines(demo(), after)).toEqual(
       [
-        'election_timeout 2s → 5s',
+        'election_timeout 5s → 2s',
         'election_delay 0s → 90s',
         'preferred_primary none → n2',
         'membership_timeout 1min → 1500ms',

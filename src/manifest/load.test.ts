@@ -118,7 +118,7 @@ groups:
   main:
     storage: local
     commit: quorum
-    election_timeout: 5s
+    election_timeout: 7s
     election_delay: 1.5 min
     stall_timeout: 30s
     preferred_primary: n2
@@ -138,7 +138,7 @@ groups:
       storage: 'local',
       volume: null,
       commit: 'quorum',
-      electionTimeoutMs: 5000,
+      electionTimeoutMs: 7000,
       electionDelayMs: 90_000,
       stallTimeoutMs: 30_000,
       preferredPrimary: 'n2',

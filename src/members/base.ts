@@ -1,6 +1,7 @@
 /** What every member has, whatever its role: its place, its storage, its agent's services, and its orders. */
 import type { Engine } from '../engine/find.ts';
 import type { Endpoint, Goal, MemberRecord } from '../model/record.ts';
+import type { LeaseGrant, Rivals } from '../model/report.ts';
 import type { Restore } from '../model/restore.ts';
 import type { GroupSpec, SecretsDocument } from '../model/spec.ts';
 import type { UpgradeToFollow } from '../model/upgrade.ts';
@@ -17,6 +18,16 @@ import type { MemberStorage } from './storage/storage.ts';
 import { type AddressBook } from '../system/addresses.ts';
 import type { StorageHost } from '../model/images.ts';
 
+/** A member's right to accept writes on local storage. */
+export interface MemberLease {
+  /** For how many milliseconds no member is promoted in a later term than this; 0 or less if one may be. */
+  leftIn: (term: number) => number;
+  /** The newest answer of a leading agent; null if there is none, or its lease has ended. */
+  grant: () => LeaseGrant | null;
+  /** Whether the agent has only just started, and has had no answer yet. */
+  isAwaited: () => boolean;
+}
+
 export interface MemberEnvironment {
   machine: Machine;
   /** The operating-system account that owns the member's data and runs its server. */
@@ -28,16 +39,7 @@ export interface MemberEnvironment {
   secrets: SecretsDocument;
   log: Log;
   tell: (event: EventDraft) => void;
-  /**
-   * Whether the agent holds the lease: the leading agent has accepted one of its recent reports, so
-   * no other member can have been promoted.
-   */
-  leased: () => boolean;
-  /**
-   * Whether the agent started less than one lease duration ago and no leading agent has accepted a
-   * report from it yet.
-   */
-  justStarted: () => boolean;
+  lease: MemberLease;
   /** Whether the agent knows that the other site has become the primary site. */
   superseded: () => boolean;
   /**
@@ -74,6 +76,8 @@ export interface Orders {
   ips?: AddressBook;
   /** The other members that are the primary or could be. */
   replicas?: Endpoint[];
+  /** Omitted if the lease is needed whatever the record says. */
+  rivals?: Rivals;
   /** Omitted if connections are not encrypted. */
   tls?: MemberTls;
   /**

@@ -8,7 +8,14 @@ import { join } from 'node:path';
 import { noteAbandonment } from '../backup/restore/straighten.ts';
 import { openDataDirectory } from '../engine/data-directory.ts';
 import { fence, type FenceResult } from '../engine/fence.ts';
-import { findPostmaster, killPostgres, startPostgres, stopPostgres } from '../engine/postmaster.ts';
+import {
+  continuePostgres,
+  findPostmaster,
+  killPostgres,
+  startPostgres,
+  stopPostgres,
+  suspendPostgres,
+} from '../engine/postmaster.ts';
 import type { SqlTarget } from '../engine/sql.ts';
 import type { Abandoned } from '../model/restore.ts';
 import type { Account } from '../system/account.ts';
@@ -148,6 +155,8 @@ export const MACHINE = {
   findPostmaster,
   startPostgres,
   stopPostgres,
+  suspendPostgres,
+  continuePostgres,
   killPostgres,
   activityOf,
   blockedChildOf,

@@ -398,6 +398,8 @@ export interface GroupRecord {
    * site.
    */
   standbySite?: true;
+  /** No lease is longer than this `election_timeout` allows. See recordedTimeoutMs(). */
+  electionTimeoutMs?: number;
   /** Present from `pgorbit pause` until `pgorbit resume`: the time of the request, in ISO 8601. */
   pausedSince?: string;
   promotion: Promotion | null;

@@ -14,6 +14,7 @@ export type MemberState =
   | 'catching-up'
   | 'streaming'
   | 'running'
+  | 'suspended'
   | 'promoting'
   | 'stopping'
   | 'stopped'
@@ -187,6 +188,10 @@ export interface MemberReport {
   goalTerm: number;
   /** The value of MemberRecord.removal in that record. */
   removal?: number | undefined;
+  /** Present for a primary that can do without the lease. */
+  rivals?: Rivals;
+  /** Present if the agent has ended the last server because of its lease. It has not crashed. */
+  ended?: true;
   /** The value of GroupRecord.pausedSince in the newest record that the member's loop has. */
   pausedSince?: string | undefined;
   /** Number of client sessions, without those of pgorbit. */
@@ -203,6 +208,25 @@ export interface MemberReport {
   error: ErrorReport | null;
   /** How many times in a row the current goal has failed. */
   failures: number;
+}
+
+/** Whether a member's agent knows of another member with data. Without one it needs no lease. */
+export interface Rivals {
+  exist: boolean;
+  /** The value of GroupRecord.removals in the record that says so. */
+  removals: number;
+}
+
+/** What the leading agent answers to a report about a member on local storage. */
+export interface LeaseGrant {
+  group: string;
+  member: string;
+  /** The group's term when the report was accepted. */
+  term: number;
+  /** Whether the member is the primary of that term, or has been elected in it. */
+  writes: boolean;
+  /** The length of the lease, counted from when the report was sent. */
+  ms: number;
 }
 
 /** An agent's request for the lease of the primary's health check. */

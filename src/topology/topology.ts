@@ -23,7 +23,7 @@ export interface GroupTopology {
   term: number;
   /**
    * - `open`: the primary accepts writes.
-   * - `paused`: the primary is being changed or restarted. Clients that wait can soon continue.
+   * - `paused`: the primary is being changed or restarted, or is suspended. Clients that wait can soon continue.
    * - `closed`: no primary is expected: the cluster is stopped or being created, or this is the
    *   standby site.
    */
@@ -73,6 +73,8 @@ export interface TopologyInput {
   /** The last status that the leading agent has sent; null if there is none yet. */
   status: StatusDocument | null;
   informed: boolean;
+  /** The groups whose primary is suspended on this host. */
+  suspended?: readonly string[];
   /** The folder of the member's Unix socket on this host, or null. */
   socketDirOf: (group: string, member: string) => string | null;
 }
@@ -87,7 +89,7 @@ export function topologyOf(input: TopologyInput): Topology {
 }
 
 function groupOf(
-  { status, document, socketDirOf }: TopologyInput,
+  { status, document, socketDirOf, suspended = [] }: TopologyInput,
   record: GroupRecord,
   stopped: boolean,
 ): GroupTopology {
@@ -98,7 +100,9 @@ function groupOf(
   const newer = told !== undefined && told.term > record.term && !record.standbySite ? told : null;
   const recorded = record.primary ?? record.promotion?.primary ?? null;
   const primary = record.standbySite === true ? null : (newer?.primary ?? recorded);
-  const writes = newer === null ? writesIn(record) : newer.primary === null ? 'paused' : 'open';
+  const own = suspended.includes(record.group) && primary === recorded ? 'paused' : null;
+  const writes =
+    own ?? (newer === null ? writesIn(record) : newer.primary === null ? 'paused' : 'open');
   const { restore, restores } = record;
   // Reads leave the replicas early, so that those in progress can end before the replicas stop.
   const isUpgrading =

@@ -40,7 +40,6 @@ export async function shardedStage(
       coordinators: { co1: { host: h1, port: ${port++} }, co2: { host: h1, port: ${port++} } } }`;
     return `  ${name}:
     storage: local
-    election_timeout: 2min
     ${roles.length > 1 ? 'commit: quorum' : ''}
     ${name === 'gtm' ? sharding : ''}
     settings: { jit: off, shared_buffers: 32MB }

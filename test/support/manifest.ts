@@ -1,11 +1,5 @@
 /** Creates manifests for tests and benchmarks. */
 
-/**
- * An `election_timeout` for tests in which no host falls silent. With the default, a primary on local
- * storage loses its lease, and stops, whenever the tests beside it hold up the machine for 1.6 s.
- */
-export const LONG_LEASE = '15s';
-
 interface CommonOptions {
   cluster?: string;
   /** The major version of PostgreSQL. The default is the newest that is installed. */

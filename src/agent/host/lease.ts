@@ -1,26 +1,62 @@
 /**
- * The lease: the right of this host's primaries on local storage to accept writes. While it lasts,
- * no member can be promoted in their place. Each report that a leader acknowledges renews it.
+ * The leases of this host's members on local storage (docs/decisions/012-lease.md). While a lease
+ * lasts, no member is promoted in a later term than the one that its grant names.
  */
-import { leaseMs } from '../../decide/group/context.ts';
+import { grantOf } from '../../decide/group/lease.ts';
+import { isFromRecordedHost } from '../../decide/group/report-filter.ts';
+import type { LeaseGrant, MemberReport } from '../../model/report.ts';
 import type { GroupSpec } from '../../model/spec.ts';
 import { traitsOf } from '../../model/storage.ts';
+import type { MemberLease } from '../../members/base.ts';
 import type { Clock } from '../../system/clock.ts';
 import type { ClusterView } from '../documents.ts';
+import type { Sent } from '../status/reporter.ts';
+
+type View = Pick<ClusterView, 'cluster' | 'groups'>;
+
+/**
+ * How long a new agent lets a running primary wait for its first lease. An agent that has died is
+ * back in about a second, so the lease that it had lasts longer than this with the default timeout.
+ */
+export const FIRST_LEASE_MS = 1_500;
+
+/** A datanode that is being removed keeps its lease until its members are told to stop. */
+function leasedGroup({ cluster }: View, group: string): GroupSpec | undefined {
+  const spec = cluster?.document.spec.groups[group] ?? cluster?.document.leaving?.[group];
+  return spec !== undefined && traitsOf(spec).needsLease ? spec : undefined;
+}
+
+/** The grants for a report that the leading agent has accepted. `view` is at least as new as that. */
+export const grantsFor = (view: View, reports: readonly MemberReport[]): LeaseGrant[] =>
+  reports.flatMap((report) => {
+    const spec = leasedGroup(view, report.group);
+    const record = view.groups.get(report.group)?.record;
+    return spec && record && isFromRecordedHost(record, report)
+      ? grantOf(spec, record, report.member)
+      : [];
+  });
 
 export interface LeaseOptions {
   host: string;
-  view: Pick<ClusterView, 'cluster' | 'groups'>;
+  view: View;
   clock: Clock;
-  /** Milliseconds since this agent sent the newest report that a leading agent acknowledged. */
-  acknowledgedMsAgo: () => number;
+  /** Resolves with true once `view` has all that was committed before the call. */
+  catchUp: () => Promise<boolean>;
   /** True while a new agent may wait for its first lease longer than usual. */
   excused?: () => boolean;
 }
 
-export class Lease {
+interface Held {
+  grant: LeaseGrant;
+  until: number;
+}
+
+export class Leases {
   readonly #options: LeaseOptions;
   readonly #began: number;
+  /** By group and member: the last grant of each recent term, the newest one first. */
+  readonly #held = new Map<string, Held[]>();
+  #catchingUp = false;
 
   constructor(options: LeaseOptions) {
     this.#options = options;
@@ -28,43 +64,57 @@ export class Lease {
   }
 
   /** True while a member of this host needs the lease. The agent then reports more often. */
-  get isNeeded(): boolean {
+  get areNeeded(): boolean {
     const { view, host } = this.#options;
     return [...view.groups.values()].some(({ record }) => {
       const holder = record.members[record.primary ?? record.promotion?.candidate ?? ''];
-      const group = this.#specOf(record.group);
-      return holder?.host === host && group !== undefined && traitsOf(group).needsLease;
+      return holder?.host === host && leasedGroup(view, record.group) !== undefined;
     });
   }
 
-  isValid(group: string): boolean {
-    return this.left(group) > 0;
-  }
-
-  /** The remaining time of the lease, in milliseconds; 0 or less if it has expired. */
-  left(group: string): number {
-    return this.#length(group) - this.#options.acknowledgedMsAgo();
-  }
-
   /**
-   * True for the duration of one lease after the agent's start, until a report is acknowledged. A
-   * primary keeps running when its agent is killed. The next agent must stop that primary if no
-   * report is acknowledged during a whole lease, but not earlier.
+   * Takes the answer to a report. If it has no grants, as from a leading agent of 0.2.0, they follow
+   * from the record that is read from that agent afterwards.
    */
-  justStarted(group: string): boolean {
-    const { clock, acknowledgedMsAgo, excused } = this.#options;
-    if (acknowledgedMsAgo() !== Infinity) return false;
-    return clock.now() - this.#began < this.#length(group) || excused?.() === true;
+  async answered(
+    { at, reports }: Pick<Sent, 'at' | 'reports'>,
+    grants: readonly LeaseGrant[] | undefined,
+  ): Promise<void> {
+    const { view, catchUp } = this.#options;
+    if (grants !== undefined) return this.#take(at, grants);
+    if (this.#catchingUp || grantsFor(view, reports).length === 0) return;
+    this.#catchingUp = true;
+    const isCurrent = await catchUp();
+    this.#catchingUp = false;
+    if (isCurrent) this.#take(at, grantsFor(view, reports));
   }
 
-  #length(group: string): number {
-    const spec = this.#specOf(group);
-    return spec === undefined ? 0 : leaseMs(spec);
+  #take(sentAt: number, grants: readonly LeaseGrant[]): void {
+    const now = this.#options.clock.now();
+    for (const grant of grants) {
+      const key = `${grant.group}/${grant.member}`;
+      const earlier = (this.#held.get(key) ?? []).filter(
+        (held) => held.until > now && held.grant.term < grant.term,
+      );
+      this.#held.set(key, [{ grant, until: sentAt + grant.ms }, ...earlier]);
+    }
   }
 
-  /** A datanode that is being removed keeps its lease until its members are told to stop. */
-  #specOf(group: string): GroupSpec | undefined {
-    const document = this.#options.view.cluster?.document;
-    return document?.spec.groups[group] ?? document?.leaving?.[group];
+  of(group: string, member: string): MemberLease {
+    const { clock, excused } = this.#options;
+    const key = `${group}/${member}`;
+    return {
+      leftIn: (term) => {
+        const held = this.#held.get(key)?.find(({ grant }) => grant.term <= term);
+        return (held?.until ?? -Infinity) - clock.now();
+      },
+      grant: () => {
+        const [newest] = this.#held.get(key) ?? [];
+        return newest !== undefined && newest.until > clock.now() ? newest.grant : null;
+      },
+      isAwaited: () =>
+        !this.#held.has(key) &&
+        (clock.now() - this.#began < FIRST_LEASE_MS || excused?.() === true),
+    };
   }
 }

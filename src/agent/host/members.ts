@@ -5,7 +5,9 @@
 import type { DetachedStandby, StatusDocument } from '../../model/api.ts';
 import { detachingError, mustBeFree, secretsAfter } from './detaching.ts';
 import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
-import { Lease } from './lease.ts';
+import { Leases } from './lease.ts';
+import { rivalsOf } from '../../decide/group/lease.ts';
+import { FRESH_MS } from '../../decide/group/context.ts';
 import type { HostVolumes } from './volumes.ts';
 import { isIP } from 'node:net';
 import { dirname } from 'node:path';
@@ -37,6 +39,7 @@ import { volumeMemberDir } from '../../system/home.ts';
 import { ROLES, runDetached, type HostedMember } from './roles.ts';
 import { reach } from '../../system/reach.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
+import { same } from '../../system/same.ts';
 import { rotateLog } from '../../system/rotate.ts';
 import type { Volume } from '../../volume/volume.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
@@ -57,8 +60,12 @@ export interface HostMembersOptions extends HostOptions {
   clientOf: (host: string) => RpcClient;
   /** Called when a member's report has changed. */
   onReport: () => void;
+  /** Called when a primary has been suspended, and when that is over. */
+  onSuspended: () => void;
   /** Milliseconds since this agent sent the newest report that a leading agent acknowledged. */
   acknowledgedMsAgo: () => number;
+  /** Resolves with true once the view has all that was committed before the call. */
+  catchUp: () => Promise<boolean>;
   /** True while a new agent may wait for its first lease longer than usual. */
   excused: () => boolean;
   /** True if the other site has become the primary site, and the documents do not say so yet. */
@@ -108,7 +115,9 @@ interface Running extends HostedMember {
 export class HostMembers {
   readonly #options: HostMembersOptions;
   readonly #running = new Map<string, Running>();
-  readonly lease: Lease;
+  readonly leases: Leases;
+  /** The groups whose primary is suspended on this host. */
+  suspended: string[] = [];
   readonly #engines: HostEngines;
   #updating: Promise<void> = Promise.resolve();
   #stopped = false;
@@ -124,7 +133,7 @@ export class HostMembers {
   constructor(options: HostMembersOptions) {
     this.#options = options;
     this.#engines = new HostEngines(options);
-    this.lease = new Lease({ ...options, clock: MACHINE.clock });
+    this.leases = new Leases({ ...options, clock: MACHINE.clock });
   }
 
   /** The engine of the manifest; null if no member of this host uses it. */
@@ -151,6 +160,16 @@ export class HostMembers {
       const error = leaves ?? this.#options.view.obstacle(place.group);
       return error === null ? runner.report() : { ...runner.report(), error };
     });
+  }
+
+  #reported(): void {
+    const suspended = [...this.#running.values()].flatMap(({ postgres, place }) =>
+      postgres?.suspension.isOn === true ? place.group : [],
+    );
+    this.#options.onReport();
+    if (same(suspended, this.suspended)) return;
+    this.suspended = suspended;
+    this.#options.onSuspended();
   }
 
   places(): Place[] {
@@ -236,7 +255,8 @@ export class HostMembers {
   watchLease(): number {
     let left = Infinity;
     for (const running of this.#running.values()) {
-      const leftHere = this.lease.left(running.place.group);
+      const { environment, orders } = running.postgres ?? {};
+      const leftHere = environment?.lease.leftIn(orders?.term ?? 0) ?? 0;
       const leased = leftHere > 0;
       if (leased) left = Math.min(left, leftHere);
       if (leased === running.leased) continue;
@@ -321,6 +341,7 @@ export class HostMembers {
         ...(this.#options.view.site?.document.peer.addresses ?? []),
       ]),
       replicas: otherReplicas(record, member.name),
+      ...(this.#options.view.site === null && { rivals: rivalsOf(record, member.name) }),
       tls: this.#tlsOf(group, spec.hosts[member.host]?.address ?? '', engine.major),
     };
     if (record.copyOf !== undefined && member.goal.kind === 'create') {
@@ -338,7 +359,7 @@ export class HostMembers {
       this.#running.delete(key);
       await running.life.stop();
     }
-    const { account, view, log, tell, onReport } = this.#options;
+    const { account, view, log, tell } = this.#options;
     if (view.cluster === null || view.secrets === null) return;
     const { place, ...storage } = await this.#settle(spec, view.cluster.document.id, group, member);
     const environment = {
@@ -348,8 +369,7 @@ export class HostMembers {
       secrets: view.secrets,
       log: log.child({ member: member.name }),
       tell,
-      leased: () => this.lease.isValid(record.group),
-      justStarted: () => this.lease.justStarted(record.group),
+      lease: this.leases.of(record.group, member.name),
       superseded: this.#options.superseded,
       replaced: (term: number) =>
         this.#options
@@ -380,7 +400,7 @@ export class HostMembers {
       place,
       environment,
       orders,
-      onReport,
+      onReport: () => this.#reported(),
       archived: () => this.#archived.get(record.group) ?? null,
     };
     const charge = detached?.done
@@ -401,6 +421,8 @@ export class HostMembers {
     charge.runner.start(life);
     const { role } = member;
     this.#running.set(key, { ...charge, role, place, socketDir, leased: false, leaves, life });
+    // The answer to this report has the member's first lease.
+    this.#reported();
   }
 
   /** Passes changed passwords to the runner. They change when a host is removed. */
@@ -470,7 +492,7 @@ export class HostMembers {
         this.#options.view,
         group,
         member,
-        () => this.lease.isValid(group),
+        () => this.#options.acknowledgedMsAgo() < FRESH_MS,
         this.#detaching.signal,
       );
       await life.stop();

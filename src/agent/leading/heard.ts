@@ -68,4 +68,6 @@ export function isAwaiting(hearing: Hearing): boolean {
 /** False for the first reports of an agent, which has not checked its member yet. */
 const hasLooked = (report: MemberReport | undefined): boolean =>
   report !== undefined &&
+  // The answer to this report ends the suspension.
+  report.state !== 'suspended' &&
   (report.pid !== null || report.incarnation > 0 || report.empty || report.error !== null);

@@ -96,7 +96,7 @@ export function troubleOf(health: Health, sight: Sight, from: string): Trouble {
   const { spec, record, seen, now, lostAt } = sight;
   if (health.trouble !== null) return health.trouble;
   const own = seen[from];
-  if (own === undefined || now - own.at >= Math.min(FRESH_MS, leaseOverMs(spec))) {
+  if (own === undefined || now - own.at >= Math.min(FRESH_MS, leaseOverMs(spec, record))) {
     const lost = own === undefined ? lostAt(record.members[from]?.host ?? '') : null;
     const known = [health.workedAt, lost].filter((at) => at !== null);
     return { cause: 'silent', since: known.length === 0 ? null : Math.max(...known) };

@@ -119,7 +119,8 @@ export class Monitor {
     this.#heard.set(sent);
     for (const group of granted) {
       const spec = this.#specOf(group);
-      if (spec !== undefined) this.#held.granted(group, id, sent + leaseMs(spec));
+      const record = this.#options.view.groups.get(group)?.record ?? null;
+      if (spec !== undefined) this.#held.granted(group, id, sent + leaseMs(spec, record));
     }
     clearTimeout(this.#again);
     if (granted.length < this.#held.size)
@@ -134,7 +135,7 @@ export class Monitor {
     if (claims === undefined) return [];
     return this.#granted.take(host, claims, sharedNow(), (group) => {
       const [spec, record] = [this.#specOf(group), this.#options.view.groups.get(group)?.record];
-      return spec && record ? { record, overMs: leaseOverMs(spec) } : null;
+      return spec && record ? { record, overMs: leaseOverMs(spec, record) } : null;
     });
   }
 

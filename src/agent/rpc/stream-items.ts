@@ -5,11 +5,12 @@
 import type { StatusDocument } from '../../model/api.ts';
 import type { Point } from '../../model/history.ts';
 import { HISTORY_POINT } from '../../contract/history.ts';
-import { REPORT, type ReportRequest } from '../../contract/reports.ts';
+import { LEASES, REPORT, type ReportRequest } from '../../contract/reports.ts';
 import { decode } from '../../contract/format.ts';
 import { STATUS } from '../../contract/status.ts';
 import { isObject } from '../../contract/schema.ts';
 import { PgorbitError } from '../../system/errors.ts';
+import type { ReportAnswer } from '../status/reporter.ts';
 
 export type Item =
   /** A message of the consensus, which checks the content itself (consensus/wire.ts). */
@@ -19,11 +20,7 @@ export type Item =
    * report also answers all earlier ones.
    */
   | { kind: 'report'; id: number; request: ReportRequest }
-  /**
-   * The answer to a report. `known`: the receiver was the leading agent, with a valid mandate, when
-   * it accepted the report. `granted`: the groups for which it grants the report's claims.
-   */
-  | { kind: 'report-ack'; id: number; known: boolean; granted?: string[] }
+  | ({ kind: 'report-ack'; id: number } & ReportAnswer)
   /**
    * The cluster's status as `pgorbit status` shows it. The leading agent sends it to the other
    * agents, for the views on their nodes.
@@ -71,7 +68,7 @@ export function itemsIn(
 
 function itemOf(item: unknown, from: string): Item | null {
   if (!isObject(item)) throw new Error('an item is not an object');
-  const { kind, id, known, granted, message } = item;
+  const { kind, id, known, granted, leases, message } = item;
   switch (kind) {
     case 'raft':
       if (!isObject(message)) throw new Error('a raft item without a message');
@@ -86,7 +83,13 @@ function itemOf(item: unknown, from: string): Item | null {
     case 'report-ack':
       if (!isCount(id) || typeof known !== 'boolean')
         throw new Error('an answer to a report of another shape');
-      return { kind, id, known, ...(Array.isArray(granted) && { granted: granted.map(String) }) };
+      return {
+        kind,
+        id,
+        known,
+        ...(Array.isArray(granted) && { granted: granted.map(String) }),
+        ...(leases !== undefined && { leases: decode(LEASES, leases, `the answer of ${from}`) }),
+      };
     case 'status':
       return { kind, document: decode(STATUS, item['document'], `the status from ${from}`) };
     case 'point':

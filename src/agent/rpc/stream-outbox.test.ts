@@ -19,8 +19,8 @@ it('keeps only the newest report and the newest answer', () => {
   const outbox = new Outbox();
   outbox.report(1, request, 0);
   outbox.report(2, request, 0);
-  outbox.ack(7, true, 0);
-  outbox.ack(8, false, 0);
+  outbox.ack(7, { known: true }, 0);
+  outbox.ack(8, { known: false }, 0);
   expect(taken(outbox, 0)).toEqual([
     { kind: 'report-ack', id: 8, known: false },
     { kind: 'report', id: 2, request },
@@ -29,7 +29,7 @@ it('keeps only the newest report and the newest answer', () => {
 
 it('drops answers to reports of an earlier connection', () => {
   const outbox = new Outbox();
-  outbox.ack(1, true, 0);
+  outbox.ack(1, { known: true }, 0);
   outbox.raft({ n: 1 }, 0);
   outbox.reconnected();
   expect(taken(outbox, 0)).toEqual([{ kind: 'raft', message: { n: 1 } }]);

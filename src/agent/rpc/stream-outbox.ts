@@ -5,6 +5,7 @@
  */
 import type { StatusDocument } from '../../model/api.ts';
 import type { Point } from '../../model/history.ts';
+import type { ReportAnswer } from '../status/reporter.ts';
 import type { Item } from './stream-items.ts';
 import type { ReportRequest } from '../../contract/reports.ts';
 
@@ -38,11 +39,8 @@ export class Outbox {
   }
 
   /** Replaces a waiting answer: the answer to a report also answers all earlier ones. */
-  ack(id: number, known: boolean, at: number, granted: string[] = []): void {
-    this.#ack = {
-      at,
-      item: { kind: 'report-ack', id, known, ...(granted.length > 0 && { granted }) },
-    };
+  ack(id: number, answer: ReportAnswer, at: number): void {
+    this.#ack = { at, item: { kind: 'report-ack', id, ...answer } };
   }
 
   /** Replaces a status that still waits. */

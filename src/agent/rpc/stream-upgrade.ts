@@ -4,7 +4,7 @@
  */
 import { request as httpsRequest, type RequestOptions } from 'node:https';
 import { STATUS_CODES, type IncomingMessage } from 'node:http';
-import type { Socket } from 'node:net';
+import { connect, type Socket } from 'node:net';
 import type { PeerCertificate, SecureContext } from 'node:tls';
 import { checkAgent } from '../identity/ca.ts';
 import type { RpcTarget } from './client.ts';
@@ -13,6 +13,7 @@ import { lookupHost } from '../../system/addresses.ts';
 
 export const STREAM_PATH = '/v1/stream';
 export const STREAM_PROTOCOL = `pgorbit-stream/${VERSIONS.stream}`;
+const DIAL_MS = 200;
 
 /** A connection after the upgrade, and the first bytes received after it. */
 export interface Upgraded {
@@ -60,22 +61,49 @@ function refuse(socket: Socket, status: number, why: string): void {
 }
 
 /**
+ * Connects. The kernel repeats an unanswered attempt only after a second, which a lease can't spare
+ * when a network comes back. So further attempts are made meanwhile, and the first to succeed wins.
+ */
+function dial({ address: host, port }: RpcTarget, signal: AbortSignal): Promise<Socket> {
+  signal.throwIfAborted();
+  return new Promise((resolve, reject) => {
+    const attempts: Socket[] = [];
+    const end = (result: Socket | Error): void => {
+      clearInterval(timer);
+      signal.removeEventListener('abort', abort);
+      for (const socket of attempts) if (socket !== result) socket.destroy();
+      if (result instanceof Error) reject(result);
+      else resolve(result);
+    };
+    const abort = (): void => end(signal.reason as Error);
+    const attempt = (): void => {
+      const socket = connect({ host, port, lookup: lookupHost });
+      attempts.push(socket.on('connect', () => end(socket)).on('error', end));
+    };
+    const timer = setInterval(attempt, DIAL_MS);
+    signal.addEventListener('abort', abort, { once: true });
+    attempt();
+  });
+}
+
+/**
  * Opens a stream to an agent.
  * @param context contains the caller's certificate and the cluster's authority
  * @throws Error with the reason for the failure; the signal's reason when it aborts
  */
-export function openStream(
+export async function openStream(
   target: RpcTarget,
   context: SecureContext,
   signal: AbortSignal,
 ): Promise<Upgraded> {
+  const connected = await dial(target, signal);
   return new Promise((resolve, reject) => {
-    // @types/node does not declare secureContext here, but node:https passes all options on to
+    // @types/node does not declare two of these options here, but node:https passes all options on to
     // tls.connect().
-    const options: RequestOptions & { secureContext: SecureContext } = {
+    const options: RequestOptions & { secureContext: SecureContext; socket: Socket } = {
       agent: false,
       host: target.address,
-      lookup: lookupHost,
+      socket: connected,
       port: target.port,
       path: STREAM_PATH,
       headers: { connection: 'Upgrade', upgrade: STREAM_PROTOCOL },
@@ -92,7 +120,10 @@ export function openStream(
       request.destroy();
       reject(new Error(`it answered with status ${response.statusCode}`));
     });
-    request.on('error', (error) => reject(signal.aborted ? (signal.reason as Error) : error));
+    request.on('error', (error) => {
+      connected.destroy();
+      reject(signal.aborted ? (signal.reason as Error) : error);
+    });
     request.end();
   });
 }

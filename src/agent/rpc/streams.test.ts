@@ -154,9 +154,9 @@ async function node(
   streams.handle({
     report: (request) => {
       made.reports.push(request);
-      return made.leads;
+      return { known: made.leads };
     },
-    reportAnswered: (id, known) => made.answers.push([id, known]),
+    reportAnswered: (id, { known }) => made.answers.push([id, known]),
     status: () => undefined,
     connected: () => undefined,
     beforeSend: (peer) => made.beforeSend(peer),

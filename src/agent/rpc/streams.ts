@@ -12,6 +12,7 @@ import type { Log } from '../../system/log.ts';
 import { ADMIN, isControlHost, type Identity } from '../identity/ca.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { Point } from '../../model/history.ts';
+import type { ReportAnswer } from '../status/reporter.ts';
 import { contextOf, fingerprintOn, type IsRevoked, type RpcTarget } from './client.ts';
 import { StreamConnection } from './stream-connection.ts';
 import { FROM_CONTROL_HOSTS, type Item } from './stream-items.ts';
@@ -53,13 +54,10 @@ export interface StreamsOptions {
  * logged.
  */
 export interface StreamHandlers {
-  /** @returns whether this agent leads and has accepted the report */
-  report: (request: ReportRequest) => boolean;
+  report: (request: ReportRequest) => ReportAnswer;
   /** Receives the cluster's status from the leading agent. */
   status: (document: StatusDocument) => void;
-  /** @returns the groups for which the claims of a report that was just accepted are granted */
-  grant?: (request: ReportRequest) => string[];
-  reportAnswered: (id: number, known: boolean, granted?: string[]) => void;
+  reportAnswered: (id: number, answer: ReportAnswer) => void;
   point?: (point: Point) => void;
   connected: (peer: string) => void;
   /**
@@ -97,7 +95,7 @@ export class AgentStreams implements RaftTransport {
   readonly #life: Lifecycle;
   #started = false;
   #handlers: StreamHandlers = {
-    report: () => false,
+    report: () => ({ known: false }),
     status: () => undefined,
     reportAnswered: () => undefined,
     connected: () => undefined,
@@ -386,21 +384,17 @@ export class AgentStreams implements RaftTransport {
       case 'raft':
         return this.#guarded(() => this.#onRaft(target.host, item.message, control));
       case 'report-ack':
-        return this.#guarded(() =>
-          this.#handlers.reportAnswered(item.id, item.known, item.granted),
-        );
+        return this.#guarded(() => this.#handlers.reportAnswered(item.id, item));
       case 'report': {
-        let known = false;
-        let granted: string[] | undefined;
+        let answer: ReportAnswer = { known: false };
         this.#guarded(() => {
-          known = this.#handlers.report(item.request);
-          if (known) granted = this.#handlers.grant?.(item.request);
+          answer = this.#handlers.report(item.request);
         });
-        outbox.ack(item.id, known, this.#options.now(), granted);
+        outbox.ack(item.id, answer, this.#options.now());
         // The answer to a report that came along with other items is not urgent: it is sent with
         // the next heartbeat. A new primary's health check waits for it, however.
         const isAwaited = item.request.claims?.leases.some(({ holds }) => !holds) === true;
-        if (alone || !known || isAwaited) this.#peers.get(target.host)?.connection?.flush();
+        if (alone || !answer.known || isAwaited) this.#peers.get(target.host)?.connection?.flush();
         return;
       }
       case 'status':

@@ -75,17 +75,17 @@ it('measures the age of an acknowledged report from the time when it was sent', 
   fixture.now = 150;
   await next(fixture);
   fixture.now = 400;
-  fixture.reporter.answered(second, true);
+  fixture.reporter.answered(second, { known: true });
   expect(fixture.reporter.acknowledgedMsAgo()).toBe(300);
   // Unexpected and late answers are ignored.
-  fixture.reporter.answered(99, true);
-  fixture.reporter.answered(1, true);
+  fixture.reporter.answered(99, { known: true });
+  fixture.reporter.answered(1, { known: true });
   expect(fixture.reporter.acknowledgedMsAgo()).toBe(300);
 });
 
 it('sends another report after one was not accepted', async () => {
   const fixture = reporting();
-  fixture.reporter.answered(1, false);
+  fixture.reporter.answered(1, { known: false });
   await until(() => expect(fixture.sent).toHaveLength(2));
   expect(fixture.reporter.acknowledgedMsAgo()).toBe(Infinity);
 });
@@ -100,7 +100,7 @@ it('logs once when reports stop being accepted, and once when they are accepted 
   fixture.now = 9_000;
   const last = await next(fixture);
   expect(fixture.warned).toEqual(['the leading agent does not accept reports, or there is none']);
-  fixture.reporter.answered(last, true);
+  fixture.reporter.answered(last, { known: true });
   expect(fixture.warned[1]).toBe('the leading agent answers again');
 });
 

@@ -5,7 +5,7 @@
 import type { Clock } from '../../system/clock.ts';
 import { identify } from '../../system/proc.ts';
 import { Bell, sleep, type Lifecycle } from '../../system/lifecycle.ts';
-import type { MemberReport } from '../../model/report.ts';
+import type { LeaseGrant, MemberReport } from '../../model/report.ts';
 import type { Monitor } from '../monitoring/monitor.ts';
 import type { Log } from '../../system/log.ts';
 import { RELEASE } from '../../contract/release.ts';
@@ -49,14 +49,31 @@ export interface ReporterOptions {
   /** Identifies the sending process in each report. The default is this process. */
   process?: Pick<ReportRequest, 'pid' | 'started'>;
   log: Log;
-  /** Called when a leading agent has acknowledged a report. */
-  onTaken?: () => void;
+  /** Called when a leading agent has acknowledged a report, with the leases in its answer. */
+  onTaken?: (sent: Sent, leases: readonly LeaseGrant[] | undefined) => void;
+}
+
+/** A report that has not been answered yet. */
+export interface Sent {
+  id: number;
+  at: number;
+  reports: readonly MemberReport[];
+}
+
+/** The answer to a report. */
+export interface ReportAnswer {
+  /** Whether the receiver was the leading agent, with a valid mandate, and has accepted the report. */
+  known: boolean;
+  /** The groups for which it grants the report's claims. */
+  granted?: string[];
+  /** Missing if the receiver can't tell, or is of a release before 0.3.0. */
+  leases?: LeaseGrant[];
 }
 
 export class Reporter {
   readonly #options: ReporterOptions;
   readonly #bell: Bell;
-  #open: { id: number; at: number }[] = [];
+  #open: Sent[] = [];
   #id = 0;
   #takenAt = -Infinity;
   #since = -Infinity;
@@ -104,8 +121,7 @@ export class Reporter {
     );
   }
 
-  /** @param known is true if the receiver was the leading agent and has accepted the report */
-  answered(id: number, known: boolean, granted: readonly string[] = []): void {
+  answered(id: number, { known, granted = [], leases }: ReportAnswer): void {
     const { clock, monitor } = this.#options;
     const sent = this.#open.find((one) => one.id === id);
     this.#open = this.#open.filter((one) => one.id > id);
@@ -113,8 +129,9 @@ export class Reporter {
       this.#takenAt = Math.max(this.#takenAt, sent?.at ?? -Infinity);
       if (this.#silent) this.#options.log.info({}, 'the leading agent answers again');
       this.#silent = false;
-      if (sent !== undefined) monitor?.answered(id, () => clock.now() - sent.at, granted);
-      this.#options.onTaken?.();
+      if (sent === undefined) return;
+      monitor?.answered(id, () => clock.now() - sent.at, granted);
+      this.#options.onTaken?.(sent, leases);
     } else {
       this.#refused = true;
       this.soon();
@@ -131,9 +148,9 @@ export class Reporter {
     this.#news = false;
     this.#sentAt = clock.now();
     this.#id += 1;
-    this.#open.push({ id: this.#id, at: this.#sentAt });
-    if (this.#open.length > OPEN_AT_MOST) this.#open.shift();
     const members = reports();
+    this.#open.push({ id: this.#id, at: this.#sentAt, reports: members });
+    if (this.#open.length > OPEN_AT_MOST) this.#open.shift();
     send(this.#id, {
       host,
       release: RELEASE,

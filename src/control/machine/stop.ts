@@ -7,7 +7,8 @@ import { adoptRouter, stopRouter } from '../../members/router/process.ts';
 import { routersDir } from '../../members/router/runner.ts';
 import { archivesDir } from '../../members/archiver/runner.ts';
 import { adoptArchiver, stopArchiver } from '../../backup/archive/process.ts';
-import { adoptPostgres, stopPostgres } from '../../engine/postmaster.ts';
+import { adoptPostgres, killPostgres, stopPostgres } from '../../engine/postmaster.ts';
+import { activityOf } from '../../system/activity.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { adoptLogger, stopLogger } from '../../members/logger/process.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
@@ -197,6 +198,8 @@ async function stopStrays(
     control.progress.note(
       `stopping the PostgreSQL in ${dataDir} (process ${postmaster.id.pid}), which has no agent`,
     );
+    // A primary that is suspended may have been replaced, and must not run again.
+    if (activityOf(postmaster.id.pid)?.state === 'stopped') killPostgres(postmaster);
     const stopped = await stopPostgres(postmaster, 'fast', deadline.leftMs, control.signal);
     postmaster.release();
     if (!stopped)

@@ -19,6 +19,7 @@ import { type Cluster, isLeaderless } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { placeIn } from '../../agent/host/storage.ts';
 import type { ClusterFile } from '../../contract/home.ts';
+import { activityOf } from '../../system/activity.ts';
 import { HostView } from './host-view.ts';
 
 /** How long an agent on another machine may take to say that it runs. */
@@ -104,9 +105,11 @@ async function readGroup(
   const alone = primary === null && traitsOf(group).needsLease && group.withoutMajority === 'stop';
   const watched = !members.some((member) => member.pid !== null)
     ? 'no member runs on this machine'
-    : alone
-      ? 'the primary has stopped, because another might take over where it cannot see it; the others still serve reads'
-      : 'PostgreSQL keeps running, but nothing is repaired';
+    : primary?.state === 'suspended'
+      ? 'the primary is suspended, because another might take over where it cannot see it; the others still serve reads'
+      : alone
+        ? 'the primary has stopped, because another might take over where it cannot see it; the others still serve reads'
+        : 'PostgreSQL keeps running, but nothing is repaired';
   const roles =
     file.remote.length === 0
       ? ''
@@ -121,7 +124,7 @@ async function readGroup(
     commit: group.commit,
     term: 0,
     primary: primary?.name ?? null,
-    state: primary === null ? 'down' : 'degraded',
+    state: primary?.state === 'running' ? 'degraded' : 'down',
     reason: `${deciding}: ${watched}${roles}; ${mend}`,
     engine: null,
     operation: null,
@@ -161,10 +164,12 @@ async function readMember(
         : member.role === 'primary'
           ? 'replica'
           : member.role;
+  const isSuspended =
+    role === 'primary' && activityOf(postmaster?.id.pid ?? 0)?.state === 'stopped';
   return {
     ...blankStatus(member, spec),
     role,
     pid: postmaster?.id.pid ?? null,
-    state: postmaster === null ? 'stopped' : 'running',
+    state: postmaster === null ? 'stopped' : isSuspended ? 'suspended' : 'running',
   };
 }

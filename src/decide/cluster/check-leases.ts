@@ -5,15 +5,12 @@
  */
 import type { GroupRecord } from '../../model/record.ts';
 import type { CheckClaim, CheckClaims, MemberReport } from '../../model/report.ts';
+import { writerOf } from '../group/lease.ts';
 
 export type Claim = Omit<CheckClaim, 'holds'> & {
   /** The server for which the claim is made. */
   pid: number;
 };
-
-/** A candidate counts as soon as it is promoted, so that its check waits for no further record. */
-const writerOf = ({ primary, promotion, standbySite }: GroupRecord): string | null =>
-  primary ?? (promotion?.phase === 'promote' && !standbySite ? promotion.candidate : null);
 
 /**
  * What the agent of a member claims for it; null if the member is not the running primary. The

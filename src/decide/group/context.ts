@@ -59,14 +59,20 @@ export interface Decision {
   events: EventDraft[];
 }
 
+type Timed = Pick<GroupRecord, 'electionTimeoutMs'> | null;
+
+/** A record without a timeout counts as having this one, whatever the manifest's default is. */
+export const recordedTimeoutMs = (record: Timed): number => record?.electionTimeoutMs ?? 5_000;
+
 /**
- * The duration of the primary's lease, in milliseconds. For this long after it sent a report that
- * the leader accepted, the primary's agent may assume that no other member has been promoted. Then
- * it stops its postgres (local storage).
+ * The duration of the primary's lease, in milliseconds. While `election_timeout` changes, the
+ * shorter of the two values is granted, and the longer one is waited for.
  */
-export const leaseMs = (spec: GroupSpec): number => 0.8 * spec.electionTimeoutMs;
-/** After this many milliseconds of silence, the lease has expired and the primary is stopped. */
-export const leaseOverMs = (spec: GroupSpec): number => 0.95 * spec.electionTimeoutMs;
+export const leaseMs = (spec: GroupSpec, record: Timed): number =>
+  0.8 * Math.min(spec.electionTimeoutMs, recordedTimeoutMs(record));
+/** After this many milliseconds of silence, the lease has expired and the primary is suspended. */
+export const leaseOverMs = (spec: GroupSpec, record: Timed): number =>
+  0.95 * Math.max(spec.electionTimeoutMs, recordedTimeoutMs(record));
 
 /** A report older than this is ignored, because it may no longer describe the current state. */
 export const FRESH_MS = 3_000;

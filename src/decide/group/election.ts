@@ -192,7 +192,7 @@ function cannotAcknowledge(context: Context, writer: Predecessor): boolean {
   // With `without_majority: run` the predecessor keeps running, but can't commit: it would need
   // acknowledgements from voters that have promised the new term.
   if (context.record.voters.length > 0 && context.spec.withoutMajority === 'run') return true;
-  const over = leaseOverMs(context.spec);
+  const over = leaseOverMs(context.spec, context.record);
   return context.silence(writer.member) >= over && context.input.leaderFor >= over;
 }
 

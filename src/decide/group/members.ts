@@ -15,6 +15,7 @@ import { hasSeveralDisks } from './witnesses.ts';
 import type { ErrorCode, ErrorReport } from '../../system/errors.ts';
 import type { MemberRecord } from '../../model/record.ts';
 import { REPLICAS_REFUSED } from '../../model/report.ts';
+import { mayBeUnguarded } from './lease.ts';
 import { traitsOf } from '../../model/storage.ts';
 
 /**
@@ -175,7 +176,8 @@ export function joined(context: Context): boolean {
       report === null ||
       report.incarnation !== member.incarnation ||
       !report.ready ||
-      !(streams(context, member.name) || joinsByPromise(context, member))
+      !(streams(context, member.name) || joinsByPromise(context, member)) ||
+      (traitsOf(context.spec).needsLease && mayBeUnguarded(context, member.name))
     )
       continue;
     context.changeMember(member.name, { joined: true, reinitAttempts: 0 });

@@ -22,7 +22,7 @@ export function nextDecisionIn({
 }: Pick<DecisionInput, 'spec' | 'record' | 'seen' | 'now' | 'leaderFor'>): number {
   if (record?.promotion != null) return PROMOTION_ROUND_MS;
   const patience = [
-    leaseOverMs(spec),
+    leaseOverMs(spec, record),
     spec.electionTimeoutMs,
     spec.electionTimeoutMs + spec.electionDelayMs,
   ];

@@ -49,7 +49,9 @@ export function primarySilent(context: Context): boolean {
   // A new leader was elected only after the old one had been silent for a while, so it need not
   // wait for the full election timeout: it is enough that the primary's last lease has expired.
   const patience =
-    context.input.seen[primary.name] === undefined ? leaseOverMs(spec) : spec.electionTimeoutMs;
+    context.input.seen[primary.name] === undefined
+      ? leaseOverMs(spec, record)
+      : spec.electionTimeoutMs;
   if (context.silence(primary.name) < patience + spec.electionDelayMs) return false;
   const replicas = Object.keys(record.members)
     .map((name) => context.report(name))
@@ -221,16 +223,18 @@ export function primaryDown(context: Context): boolean {
     (gone || report.cleanStop !== true) &&
     !patient;
   if (mayFailOver) {
+    const end = report.ended ? 'was stopped by its agent' : 'crashed';
+    const what = gone ? 'has lost its data' : isAway ? 'has lost its storage' : end;
     const interrupted = record.operation;
     startPromotion(context, next, { planned: false, operation: null });
     context.tell({
       level: 'warning',
       kind: 'primary-lost',
       member: primary.name,
-      message: `the primary ${primary.name} ${gone ? 'has lost its data' : isAway ? 'has lost its storage' : 'crashed'}; promoting ${next} in term ${context.record.term}`,
+      message: `the primary ${primary.name} ${what}; promoting ${next} in term ${context.record.term}`,
     });
     if (interrupted !== null)
-      finish(context, false, `canceled because the primary ${primary.name} crashed`);
+      finish(context, false, `canceled because the primary ${primary.name} ${what}`);
     return true;
   }
   if (gone || isAway || report.pid !== null) return false;

@@ -284,7 +284,7 @@ function areFenced(context: Context, writers: readonly string[]): boolean {
   const { spec, input, record } = context;
   const others = writers.filter((name) => name in record.members && !hasStopped(context, name));
   if (others.length === 0 || traitsOf(spec).readsLeftWal) return true;
-  const over = leaseOverMs(spec);
+  const over = leaseOverMs(spec, record);
   if (input.leaderFor < over || others.some((name) => context.silence(name) < over)) return false;
   // A primary without an agent does not notice the end of its lease, but its commits need voters.
   const stopped = Object.keys(record.members).filter((name) => hasStopped(context, name));

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { down, memberRecord, memberSpec, reportOn, Scene } from './testing/build.ts';
 import type { GroupRecord, OperateRequest, PromisedPosition } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
+import { leaseMs, leaseOverMs } from './context.ts';
 import { RULES } from './rules.ts';
 
 const promotion = {
@@ -368,6 +369,18 @@ const TESTS: Record<string, () => void> = {
       incarnation: 2,
       reinitMethod: 'copy',
     });
+  },
+  timeout() {
+    const scene = new Quorum();
+    const lengths = () => [leaseMs, leaseOverMs].map((of) => of(scene.spec, scene.record));
+    scene.spec.electionTimeoutMs = 20_000;
+    expect(lengths(), 'no longer lease is granted before it is recorded').toEqual([4_000, 19_000]);
+    expect(scene.decide().electionTimeoutMs).toBe(20_000);
+    scene.spec.electionTimeoutMs = 2_000;
+    scene.wait(18_900);
+    expect(lengths(), 'a long lease may still last').toEqual([1_600, 19_000]);
+    scene.decide(100);
+    expect(lengths()).toEqual([1_600, 1_900]);
   },
   timelines() {
     const scene = new Scene().report('n1', {

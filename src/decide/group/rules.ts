@@ -21,6 +21,7 @@ import { hearUnheard, wentBack } from './lost-wal.ts';
 import { startRequested } from './maintenance.ts';
 import { operationRules } from './operations.ts';
 import { primaryDown, primarySilent, promoted, promotionFailed } from './promotion.ts';
+import { recordTimeout } from './lease.ts';
 import { proven } from './proof.ts';
 import { recall } from './recall.ts';
 import { forgetReplaced, restoreInPlace } from './restore.ts';
@@ -79,6 +80,8 @@ export const RULES: Rule[] = [
   { name: 'upgrade-finished', whilePaused: true, apply: upgradeFinished },
   // After a major upgrade, a member has the new system, or the loggers have waited long enough.
   { name: 'follow-upgrade', whilePaused: true, apply: followUpgrade },
+  // `election_timeout` has changed, and no longer lease can be left.
+  { name: 'timeout', whilePaused: true, apply: recordTimeout },
   // Local storage: enough members have promised the term, so it is known who has the most WAL.
   { name: 'elect', whilePaused: true, apply: elect },
   // The election does not end without a voter whose data were to be rewound or replaced.
@@ -137,7 +140,7 @@ const STANDBY_SITE_RULES: Rule[] = [
   { name: 'demoted', whilePaused: true, apply: demoted },
   // This site has become the primary site: the group gets a primary.
   { name: 'take-over-site', whilePaused: true, apply: takeOverSite },
-  ...named('admit', 'amend', 'forget', 'timelines'),
+  ...named('admit', 'amend', 'forget', 'timeout', 'timelines'),
   // The member that follows the other site is lost: another one takes its place.
   { name: 'leader-lost', apply: leaderLost },
   ...named(

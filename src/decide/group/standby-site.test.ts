@@ -113,7 +113,7 @@ describe('a group on a standby site', () => {
   test('replaces a leader with a silent agent only if no member streams from it', () => {
     const scene = standby();
     scene.quiet('n1');
-    expect(scene.decide(3_000).primary).toBe('n1');
+    expect(scene.decide(6_000).primary).toBe('n1');
     scene.report('n2', { streamingFrom: null }).report('n3', { streamingFrom: null });
     expect(scene.decide(100).primary).toBe('n2');
   });

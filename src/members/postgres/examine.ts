@@ -7,7 +7,7 @@ import { withSettings } from '../../engine/accounts.ts';
 import type { DataLook } from '../../engine/data-directory.ts';
 import { allEnded } from '../../system/all-ended.ts';
 import type { Holding } from '../place.ts';
-import { mayKeepWriting, mayWrite, mustStop } from './may-write.ts';
+import { mayWrite } from './may-write.ts';
 import type { Member } from './member.ts';
 import type { Facts } from './next-step.ts';
 import { isAstray, processKey, ifRuntimeDamaged } from './runtime.ts';
@@ -48,16 +48,17 @@ interface Readings {
  * allow tablespaces on a primary, and end queries that keep a voter from streaming.
  */
 export async function examine(member: Member): Promise<Examined> {
-  const { server, observer, configurator, memory } = member;
+  const { server, observer, configurator, memory, suspension } = member;
   memory.forgetOutdated();
   const absence = memory.removed ? null : await member.storage.open(member.asUser);
   const holding: Holding =
     memory.removed || absence !== null ? { kind: 'nothing' } : await member.folder.holding();
   const looked = await adoptOrSweep(member, holding);
   const { postmaster } = server;
+  suspension.look();
   const found = await read(member, holding, looked);
-  // No chore may delay a shutdown.
-  if (!mustStop(member)) {
+  suspension.look();
+  if (!suspension.isOn) {
     await regainAccess(member, found);
     await observer.settings.storeFormer();
     await configurator.allowTablespaces();
@@ -103,7 +104,7 @@ async function read(member: Member, holding: Holding, looked: DataLook | null): 
   const runs = member.server.postmaster !== null;
   const marked = holding.kind === 'data' && holding.marker.incarnation > 0 ? holding.marker : null;
   const [answer, runtime, promise, fencedTerm, data, asked, space] = await allEnded([
-    marked !== null && mustStop(member) ? { process: 'ready' as const } : observer.observe(),
+    observer.observe(),
     runtimeOf(member, marked),
     promiseOf(member),
     there ? machine.readFenced(place.dir) : null,
@@ -141,10 +142,10 @@ function runtimeOf(
   return isNeeded ? reading : reading.catch(ifRuntimeDamaged(orders.record));
 }
 
-/** A promise that can't be read must not keep a server without a lease running, or prevent a removal. */
+/** A promise that can't be read must not prevent a removal. */
 function promiseOf(member: Member): Promise<PromiseFile> {
   const reading = member.environment.machine.readPromise(member.place.homeDir);
-  const isNeeded = !mustStop(member) && member.orders.goal.kind !== 'remove';
+  const isNeeded = member.orders.goal.kind !== 'remove';
   return isNeeded ? reading : reading.catch(() => ({ term: 0, position: null }));
 }
 
@@ -161,8 +162,8 @@ async function regainAccess(member: Member, { process, error }: Readings): Promi
 /** Checks the accounts of a primary. The step `set-up-accounts` restores them. */
 async function checkAccounts(member: Member): Promise<void> {
   const { accounts, observation, orders, environment, place } = member;
-  // Skip the check if it would delay a shutdown or the report of a promotion.
-  if (observation?.inRecovery !== false || orders.goal.kind === 'promote' || mustStop(member))
+  // Skip the check if it would get no answer, or delay the report of a promotion.
+  if (observation?.inRecovery !== false || orders.goal.kind === 'promote' || member.suspension.isOn)
     accounts.forget();
   else if (await accounts.look(member.sql(), environment.secrets))
     member.tell({
@@ -220,7 +221,7 @@ function factsOf(
     verified,
     current: environment.current(),
     leased: mayWrite(member),
-    mayKeepWriting: mayKeepWriting(member),
+    suspended: member.suspension.isOn,
     promotionAsked: postmaster !== null && asked === processKey(postmaster.id),
     rewindFailed: memory.rewindFailed,
     astray: isAstray(runtime, record, postmaster === null && whole ? data : null),

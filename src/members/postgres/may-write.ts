@@ -1,41 +1,95 @@
-/** Whether a member's server may start and accept writes. */
+/** Whether a member's server may start and accept writes, and what becomes of one that may not. */
+import { ARCHIVE_SLOT, PROMOTING } from '../../decide/group/goals.ts';
 import type { Goal } from '../../model/record.ts';
+import type { LeaseGrant } from '../../model/report.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Member } from './member.ts';
 
+/** A primary that has been suspended for this long is ended, so that its clients look elsewhere. */
+export const SUSPENDED_AT_MOST_MS = 30_000;
+
+export const SUPERSEDED = 'the other site is the primary one now';
+export const NO_LEASE =
+  'no leading agent has renewed its lease in time, so another member may be promoted';
+
+/**
+ * Whether only the lease keeps this member from accepting writes beside another one. On shared
+ * storage a new primary fences the old one.
+ */
+export function needsLease({ environment, observation, orders, place }: Member): boolean {
+  if (!traitsOf(place).needsLease || orders.spec.withoutMajority === 'run') return false;
+  if (orders.rivals?.exist !== false) return true;
+  // The record that a new agent has stored may be from before a member was added.
+  return !environment.current() && observation?.slots.some((one) => one !== ARCHIVE_SLOT) === true;
+}
+
 /**
  * Whether the member may accept writes, because no other member can have been promoted, on this
- * site or on the other one. On shared storage no lease is needed, because a new primary fences the
- * old one.
+ * site or on the other one.
  */
 export function mayWrite(member: Member): boolean {
-  const { environment, orders, place } = member;
-  const needsLease = traitsOf(place).needsLease && orders.spec.withoutMajority === 'stop';
-  return !environment.superseded() && (!needsLease || environment.leased());
+  const { environment, orders } = member;
+  return (
+    !environment.superseded() && (!needsLease(member) || environment.lease.leftIn(orders.term) > 0)
+  );
 }
 
 /**
  * Whether a running server may continue to accept writes. Unlike mayWrite(), this allows an agent
- * that has just started the duration of one lease to reach the leading agent.
+ * that has just started a moment to reach the leading agent.
  */
 export function mayKeepWriting(member: Member): boolean {
-  return mayWrite(member) || (member.environment.justStarted() && !member.environment.superseded());
+  const { lease, superseded } = member.environment;
+  return mayWrite(member) || (lease.isAwaited() && !superseded());
 }
 
-/** Whether the server accepts writes without the lease. If so, no query may delay its shutdown. */
-export function mustStop(member: Member): boolean {
-  const { goal, leaves } = member.orders;
-  const { observation, server } = member;
+/** Whether the server accepts writes, or can begin to do so without its agent. */
+export function writes({ server, observation, orders, folder, doing }: Member): boolean {
+  if (server.postmaster === null || server.stopping) return false;
+  if (doing === PROMOTING) return true;
   // A server that does not answer the agent may still serve its clients.
-  const isSilentPrimary = goal.kind === 'primary' && server.postmaster !== null;
-  return (
-    (observation === null ? isSilentPrimary : !observation.inRecovery) &&
-    !server.stopping &&
-    goal.kind !== 'create' &&
-    leaves !== true &&
-    !mayKeepWriting(member)
-  );
+  return observation === null
+    ? orders.goal.kind === 'primary' || folder.lastLook?.standbySignal === false
+    : !observation.inRecovery;
+}
+
+/** Whether the server has to serve nobody from now on. */
+export function mustPause(member: Member): boolean {
+  const { goal, leaves } = member.orders;
+  return writes(member) && goal.kind !== 'create' && leaves !== true && !mayKeepWriting(member);
+}
+
+export interface Suspense {
+  /** How long the server has been suspended, in milliseconds. */
+  forMs: number;
+  /** Null while the agent's orders may be older than those on which it has acted before. */
+  goal: Goal['kind'] | null;
+  term: number;
+  /** The newest answer of a leading agent, unless its lease has ended. */
+  grant: LeaseGrant | null;
+  needsLease: boolean;
+}
+
+export type Fate = { is: 'wait' } | { is: 'go-on' } | { is: 'end'; why: string };
+
+/** The goals that a member can have while its server is the primary. */
+const SERVING: ReadonlySet<Goal['kind']> = new Set(['primary', 'checkpoint', 'promote', 'stop']);
+
+/** What becomes of a suspended server. */
+export function fateOf({ forMs, goal, term, grant, needsLease: isNeeded }: Suspense): Fate {
+  // A grant of an earlier term may be from before this member's promotion.
+  if (grant !== null && grant.term >= term && !grant.writes)
+    return { is: 'end', why: `it is not the primary of term ${grant.term}` };
+  if (goal !== null && !SERVING.has(goal))
+    return { is: 'end', why: `it is not the primary of term ${term}` };
+  if (goal !== null && (grant?.term === term || !isNeeded)) return { is: 'go-on' };
+  return forMs < SUSPENDED_AT_MOST_MS
+    ? { is: 'wait' }
+    : {
+        is: 'end',
+        why: `it has been suspended for ${SUSPENDED_AT_MOST_MS / 1000} s, and no leading agent has said that it is still the primary`,
+      };
 }
 
 /**
@@ -52,7 +106,7 @@ export function refuseUnleased(member: Member, as: 'primary' | 'standby', goal: 
     mayWrite(member)
   )
     return;
-  const why = whyNoWrites(member);
+  const why = member.environment.superseded() ? SUPERSEDED : NO_LEASE;
   throw new PgorbitError('unsafe', `${member.place.member} does not accept writes: ${why}`);
 }
 
@@ -65,9 +119,3 @@ export function refuseOutdated({ orders, place }: Member, incarnation: number): 
   if (orders.goal.kind === 'follow' && incarnation < orders.record.incarnation)
     throw new PgorbitError('unsafe', `${place.member} is not started, because it needs new data`);
 }
-
-/** The reason for which mayWrite() is false. */
-export const whyNoWrites = ({ environment }: Member): string =>
-  environment.superseded()
-    ? 'the other site is the primary one now'
-    : 'its lease has expired, because a majority of the agents is out of reach, so another member may be promoted';

@@ -18,6 +18,7 @@ import { Observer } from './observer.ts';
 import { OwnAccounts } from './own-accounts.ts';
 import { ServerProcess } from './server-process.ts';
 import { StepMemory } from './step-memory.ts';
+import { Suspension } from './suspension.ts';
 
 export class Member extends MemberBase<MemberEnvironment> {
   readonly data: DataDirectory;
@@ -29,6 +30,7 @@ export class Member extends MemberBase<MemberEnvironment> {
   readonly accounts: OwnAccounts;
   readonly memory: StepMemory;
   readonly copies = new Copies(this);
+  readonly suspension = new Suspension(this);
   /** The server, as the member's storage sees it. */
   readonly asUser: User = {
     runs: () => this.server.postmaster !== null,
@@ -96,6 +98,7 @@ export class Member extends MemberBase<MemberEnvironment> {
 
   /** Stops watching the server, and leaves it running. */
   async release(): Promise<void> {
+    this.suspension.stop();
     this.server.release();
     this.storage.release();
     await this.connections.close();

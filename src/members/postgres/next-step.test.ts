@@ -139,7 +139,6 @@ function* everything(): Generator<Facts> {
                           slots,
                           sessions,
                           leased,
-                          mayKeepWriting: leased,
                         });
           }
 }
@@ -250,12 +249,11 @@ const STOP_NOW: Step = { do: 'stop', mode: 'immediate' };
 const START: Step = { do: 'start', as: 'primary' };
 const DOWN = { process: 'none', inRecovery: null } as const;
 const RECOVERING = { data: standby, inRecovery: true };
-const EXPIRED = { leased: false, mayKeepWriting: false };
+const EXPIRED = { leased: false };
 
 describe('the next step', () => {
-  it('stops a primary as soon as its lease expires, and starts none without a lease', () => {
-    expect(next('primary', EXPIRED)).toEqual(STOP_NOW);
-    expect(next('primary', { ...EXPIRED, process: 'starting' })).toEqual(STOP_NOW);
+  it('leaves a suspended server alone, and starts no primary without a lease', () => {
+    for (const goal of GOALS) expect(next(goal.kind, { suspended: true })).toEqual(WAIT);
     expect(next('primary', { ...EXPIRED, process: 'none', startedFor: 2 })).toEqual(WAIT);
     expect(
       next('primary', { leased: false, current: false }),

@@ -75,12 +75,8 @@ export interface Facts {
    * the agent holds the lease or needs none; false if the other site has become the primary site.
    */
   leased: boolean;
-  /**
-   * Whether a running server may continue accepting writes. Like `leased`, but also true for the
-   * duration of one lease after the agent's start, because the leading agent may not have answered
-   * yet.
-   */
-  mayKeepWriting: boolean;
+  /** Whether the server is suspended. suspension.ts decides what becomes of it. */
+  suspended: boolean;
   /**
    * Whether the running server was asked to promote. It may then accept writes at any moment, even
    * if it still reports that it is in recovery.
@@ -148,18 +144,7 @@ export const dataProven = (goal: Goal, streamingFrom: string | null): boolean =>
 
 export function nextStep(input: StepInput): Step {
   const { goal, facts } = input;
-  // Another member may be promoted at any moment, so this one must stop accepting writes at once. A
-  // clean shutdown would take too long.
-  if (
-    goal.kind !== 'create' &&
-    goal.kind !== 'stop' &&
-    facts.process !== 'none' &&
-    !facts.mayKeepWriting &&
-    facts.inRecovery !== true &&
-    facts.data?.standbySignal === false
-  )
-    return { do: 'stop', mode: 'immediate' };
-  if (areStale(input)) return waiting;
+  if (facts.suspended || areStale(input)) return waiting;
   if (facts.absence !== undefined && goal.kind !== 'stop')
     return { ...waiting, ...(facts.absence.error && { error: facts.absence.error }) };
   switch (goal.kind) {

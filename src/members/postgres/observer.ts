@@ -64,6 +64,7 @@ export class Observer {
       return { process: 'none' };
     }
     if (server.stopping) return { process: 'stopping' };
+    if (member.suspension.isOn) return { process: 'starting' };
     try {
       const seen = await member.sql().observe();
       this.meter.take(seen, member.now());
@@ -77,6 +78,7 @@ export class Observer {
       this.#observation = seen;
       return { process: 'ready' };
     } catch (error) {
+      if (member.suspension.isOn) return { process: 'starting' };
       environment.log.debug({ err: error }, 'postgres does not answer yet');
       member.connections.adaptTo(error);
       this.meter.interrupt();
@@ -112,7 +114,8 @@ export class Observer {
     const inForce = this.settings.value;
     if (server.postmaster === null) this.problems.forget();
     // A server that stops, or does not answer for a moment, keeps its problems.
-    if (observation === null || inForce === null || server.stopping) return;
+    if (observation === null || inForce === null || server.stopping || member.suspension.isOn)
+      return;
     const { quorum, written } = member.configurator.expected;
     const limits = data !== null && 'limits' in data.control ? data.control.limits : null;
     const changes = this.problems.look(

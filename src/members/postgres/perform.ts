@@ -6,7 +6,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { covers } from '../../decide/group/context.ts';
 import { withSettings } from '../../engine/accounts.ts';
-import { mayKeepWriting, mustStop, whyNoWrites } from './may-write.ts';
+import { mayKeepWriting } from './may-write.ts';
 import type { Member } from './member.ts';
 import type { Step } from './next-step.ts';
 import { attach, type AttachTimes } from './steps/attach.ts';
@@ -102,16 +102,8 @@ export async function perform(
       member.nowDoing(step.mode === 'smart' ? 'waiting for its sessions to end' : 'stopping');
       if (step.astray) await noteAstray(member);
       else if (step.mode === 'fast') noteOwnShutdown(member);
-      const why = step.mode === 'immediate' && mustStop(member) ? whyNoWrites(member) : null;
       // An adopted server's exit is noticed with a delay. Wait for it, or the step would repeat.
       if (await stopServer(member, step.mode, signal)) await member.server.postmaster?.exited;
-      // Write the event last, so that a slow disk can't delay the shutdown.
-      if (why !== null)
-        member.tell({
-          level: 'warning',
-          kind: 'primary-stopped',
-          message: `stopped ${member.place.member} at once: ${why}`,
-        });
       return null;
     }
     case 'configure':

@@ -21,7 +21,8 @@ test('reports an error only while the upstream is unreachable', async () => {
   await once(server.close(), 'close');
   await expect.poll(look).toMatchObject({
     code: 'host-unreachable',
-    message: expect.stringMatching(`^n1 at 127.0.0.1:${port} can't be reached .*ECONNREFUSED`),
+    message: `n1 does not listen at 127.0.0.1:${port}`,
+    hint: expect.not.stringContaining('network'),
   });
   await once(server.listen(port, '127.0.0.1'), 'listening');
   await expect.poll(look).toBe(null);

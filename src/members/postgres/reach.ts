@@ -48,11 +48,14 @@ export class Reach {
       });
     }
     if (this.#failure === null) return null;
-    return {
-      code: 'host-unreachable',
-      message: `${member} at ${of} can't be reached (${this.#failure})`,
-      hint: 'its data are kept as they are; look at the network between the two hosts',
-    };
+    // A refusal is an answer of the other host, so the network works.
+    const [message, advice] = this.#failure.includes('ECONNREFUSED')
+      ? [`${member} does not listen at ${of}`, `it follows ${member} when that runs again`]
+      : [
+          `${member} at ${of} can't be reached (${this.#failure})`,
+          'look at that host, and at the network between the two',
+        ];
+    return { code: 'host-unreachable', message, hint: `its data are kept as they are; ${advice}` };
   }
 
   /** Aborts the current attempt, and forgets the last result. */

@@ -18,6 +18,9 @@ export interface ReportInput {
   verified?: boolean;
   /** True while the remaining processes of a crashed primary are being killed. */
   crashed?: boolean;
+  suspended?: boolean;
+  /** See `MemberReport.ended`. */
+  ended?: boolean;
   step: Step | null;
   doing: string | null;
   error: ErrorReport | null;
@@ -50,7 +53,7 @@ export function reportOf(input: ReportInput): MemberReport {
     pid: input.pid,
     process: input.process,
     verified: input.verified ?? false,
-    ready: input.pid !== null && observation !== null,
+    ready: input.pid !== null && observation !== null && input.suspended !== true,
     release:
       observation === null ? null : { runs: observation.release, installed: orders.engine.version },
     ...(observation?.times && {
@@ -81,6 +84,8 @@ export function reportOf(input: ReportInput): MemberReport {
     reached: input.step?.do === 'nothing' && input.step.reached ? orders.goal.kind : null,
     goalTerm: orders.term,
     removal: orders.record.removal,
+    ...(orders.rivals && orders.goal.kind !== 'follow' && { rivals: orders.rivals }),
+    ...(input.ended && { ended: true }),
     pausedSince: input.pausedSince,
     sessions: observation?.sessions ?? null,
     cleanStop: input.crashed ? false : (stopped?.data?.cleanStop ?? null),
@@ -99,8 +104,10 @@ function stateOf({
   step,
   error,
   failures,
+  suspended,
 }: ReportInput): MemberState {
   const { goal } = orders;
+  if (suspended === true) return 'suspended';
   // The agent has not gathered any facts yet.
   if (facts === null) return 'starting';
   if (goal.kind === 'remove')

@@ -11,7 +11,6 @@ import type { MemberEnvironment, Orders } from '../base.ts';
 import { unlessPaused } from '../paused.ts';
 import { Finisher } from './after-upgrade.ts';
 import { LackingWal } from './lacking-wal.ts';
-import { mustStop } from './may-write.ts';
 import { Member } from './member.ts';
 import { examine, type Examined } from './examine.ts';
 import { dataProven, nextStep, type Step } from './next-step.ts';
@@ -74,7 +73,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
 
   override look(): void {
     super.look();
-    if (mustStop(this.member)) this.#watch.look();
+    this.member.suspension.look();
   }
 
   /**
@@ -87,6 +86,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     const { server, storage } = this.member;
     try {
       await server.adopt();
+      this.member.suspension.look();
       await stopServer(this.member, 'fast');
     } finally {
       await storage.close();
@@ -107,6 +107,8 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       process: postmaster === null ? undefined : processKey(postmaster.id),
       verified: member.memory.verified !== null,
       crashed: member.server.crashed,
+      suspended: member.suspension.isOn,
+      ended: member.suspension.hasEnded,
       pausedSince: member.orders.pause?.since,
       step: this.step,
       doing: member.doing,

@@ -7,7 +7,7 @@ import type { MemberProblem } from '../../model/report.ts';
 import { STALL_PROBLEMS, type Stall } from '../../model/stall.ts';
 import { inStep } from '../../system/lifecycle.ts';
 import type { PostgresClient } from './client.ts';
-import { mayKeepWriting, mustStop, whyNoWrites } from './may-write.ts';
+import { mayKeepWriting } from './may-write.ts';
 import type { Member } from './member.ts';
 import type { Observation } from './observe.ts';
 import { compareProblems } from './problems.ts';
@@ -21,16 +21,12 @@ const STALE_MS = 1_500;
 /** How long a process waits for a disk before a commit tests the WAL, and between such tests. */
 const TEST_MS = 1_000;
 const KNOCK_MS = 1_000;
-/** How long the loop has to stop a server without a lease. It may be waiting for that server. */
-const UNLEASED_MS = 150;
 
 interface Watched {
   postmaster: Postmaster;
   judge: StallJudge;
   calledAfter: number | null;
   killed: boolean;
-  /** Since when the server should have been stopped; null if it may run. */
-  unleasedAt: number | null;
 }
 
 export class StallWatch {
@@ -64,18 +60,19 @@ export class StallWatch {
 
   /** Looks at the server now, and from then on regularly for as long as it is a primary's. */
   look(): void {
-    const { server, orders, observation, environment } = this.#member;
+    const { server, orders, observation, environment, suspension } = this.#member;
     const { postmaster } = server;
     const { clock, activityOf, blockedChildOf } = environment.machine;
-    if (this.#watched !== null && this.#watched.postmaster !== postmaster) this.stop();
-    if (postmaster === null) return;
+    suspension.look();
+    if (this.#watched !== null && (this.#watched.postmaster !== postmaster || suspension.isOn))
+      this.stop();
+    if (postmaster === null || suspension.isOn) return;
     if (orders.goal.kind === 'primary' || observation?.inRecovery === false)
       this.#watched ??= {
         postmaster,
         judge: new StallJudge(),
         calledAfter: null,
         killed: false,
-        unleasedAt: null,
       };
     const watched = this.#watched;
     if (watched === null) return;
@@ -89,11 +86,11 @@ export class StallWatch {
     judge.look({ now, postmaster: pid, calledAfter, answer, activityOf, blockedChildOf });
     this.#call(watched);
     this.#killIfReplaced(watched);
-    this.#killIfUnleased(watched, now);
     this.#report(judge.stall);
     this.#cancel?.();
-    const isUrgent = judge.suspects || watched.unleasedAt !== null;
-    this.#cancel = clock.after(isUrgent ? SUSPECTING_MS : inStep(EVERY_MS, now), () => this.look());
+    this.#cancel = clock.after(judge.suspects ? SUSPECTING_MS : inStep(EVERY_MS, now), () =>
+      this.look(),
+    );
   }
 
   stop(): void {
@@ -162,19 +159,6 @@ export class StallWatch {
       level: 'warning',
       kind: 'primary-stopped',
       message: `killed ${member.place.member}, which hangs and may no longer accept writes`,
-    });
-  }
-
-  #killIfUnleased(watched: Watched, now: number): void {
-    const member = this.#member;
-    watched.unleasedAt = mustStop(member) && !watched.killed ? (watched.unleasedAt ?? now) : null;
-    if (watched.unleasedAt === null || now - watched.unleasedAt < UNLEASED_MS) return;
-    watched.killed = true;
-    member.environment.machine.killPostgres(watched.postmaster);
-    member.tell({
-      level: 'warning',
-      kind: 'primary-stopped',
-      message: `stopped ${member.place.member} at once: ${whyNoWrites(member)}`,
     });
   }
 

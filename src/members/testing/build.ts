@@ -57,7 +57,7 @@ export const postgresFacts = (patch: Partial<Facts> = {}): Facts => ({
   verified: false,
   current: true,
   leased: true,
-  mayKeepWriting: true,
+  suspended: false,
   promotionAsked: false,
   rewindFailed: false,
   astray: false,

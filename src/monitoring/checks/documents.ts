@@ -27,6 +27,7 @@ const STATES: Readonly<Record<MemberState, string>> = {
   streaming: 'running',
   running: 'running',
   promoting: 'running',
+  suspended: 'stopping',
   stopping: 'stopping',
   stopped: 'stopped',
   fenced: 'stopped',
@@ -166,7 +167,7 @@ const history = ({ record }: View): object =>
 
 /** Without PostgreSQL's settings, which can contain passwords. */
 const config = ({ spec, record }: View): object => ({
-  ttl: leaseMs(spec) / 1000,
+  ttl: leaseMs(spec, record ?? null) / 1000,
   maximum_lag_on_failover: spec.electableLagBytes,
   synchronous_mode: spec.commit === 'quorum' && 'quorum',
   ...(record?.pausedSince !== undefined && { pause: true }),

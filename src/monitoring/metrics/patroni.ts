@@ -15,6 +15,7 @@ const STATES: Readonly<Record<MemberState, number>> = {
   promoting: 5,
   starting: 6,
   failed: 8,
+  suspended: 11,
   stopping: 11,
   removing: 11,
   stopped: 12,

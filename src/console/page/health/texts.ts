@@ -49,7 +49,7 @@ export const t = texts({
       `${hosts} ${many ? 'do' : 'does'} not answer, and the rest is no majority.`,
     runsOn: 'Servers that run go on serving reads and writes.',
     leaseEnds:
-      'Expect writes to have stopped: a primary on local storage stops when its lease runs out, unless it has `without_majority: run`. Replicas that still run serve reads.',
+      'Expect writes to have stopped: a primary on local storage is suspended when its lease runs out, unless it has `without_majority: run`. Replicas that still run serve reads.',
     startAgents: 'On each host whose agent does not run:',
 
     noGroup: 'The cluster is being created',
@@ -157,7 +157,7 @@ export const t = texts({
     noMajority: (hosts) => `${hosts} 没有应答，其余主机构不成多数派。`,
     runsOn: '正在运行的服务器照常读写。',
     leaseEnds:
-      '写入很可能已中断：本地存储上的主库会在租约到期时停止，除非设置了 `without_majority: run`。仍在运行的只读节点照常提供读取。',
+      '写入很可能已中断：本地存储上的主库会在租约到期时被挂起，除非设置了 `without_majority: run`。仍在运行的只读节点照常提供读取。',
     startAgents: '请在 agent 没有运行的主机上执行：',
 
     noGroup: '正在创建集群',

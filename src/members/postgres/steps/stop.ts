@@ -25,6 +25,10 @@ export async function stopServer(
   const { settings } = member.observer;
   const { postmaster } = server;
   if (postmaster === null) return true;
+  if (member.suspension.isOn) {
+    member.suspension.end('it is suspended, and must not run again to shut down');
+    return environment.machine.stopPostgres(postmaster, 'immediate', FAST_STOP_MS, signal);
+  }
   // A former primary whose postmaster is suspended would go on writing.
   const isFormer = member.orders.goal.kind === 'follow' && member.observation?.inRecovery !== true;
   if (

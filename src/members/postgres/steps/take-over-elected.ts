@@ -62,10 +62,10 @@ export async function takeOverElected(
   await allEnded([member.folder.markTerm(term), notePromotion(member)]);
   // This is the last moment at which newer orders can cancel the promotion.
   signal.throwIfAborted();
-  if (!member.environment.leased() || member.environment.superseded()) {
+  if (member.environment.lease.leftIn(term) <= 0 || member.environment.superseded()) {
     throw new PgorbitError(
       'unsafe',
-      `${member.place.member} is not promoted: a majority of the agents is out of reach, so another member may have been chosen`,
+      `${member.place.member} is not promoted: no leading agent has answered in time, so another member may have been chosen`,
     );
   }
   member.nowDoing(PROMOTING);

@@ -82,6 +82,8 @@ export const CHINESE_TITLES: Readonly<Record<string, string>> = {
   'primary-lost': '主库故障',
   'primary-restart': '原地重启主库',
   'primary-resumed': '继续担任主库',
+  'primary-suspended': '主库已挂起',
+  'primary-continued': '主库继续运行',
   'primary-stopped': '主库被立即停止',
   'problem-solved': '问题已解决',
   promote: '按要求提升为主库',
