@@ -323,25 +323,7 @@ export class Agent {
       facts: () => factsOf(this),
       onNews: () => this.#reporter.soon(),
     });
-    this.#reporter = new Reporter({
-      monitor: this.monitor,
-      host: this.config.host,
-      reports: () => this.members.reports(),
-      services: () => ({
-        ...reportsOf(this.services),
-        ...this.#addresses.report(),
-        ...(this.recovery.recovering && { recovering: true }),
-      }),
-      leases: () => this.members.leases.areNeeded || this.monitor.claims,
-      send: (id, request) => this.#report(id, request),
-      onTaken: (sent, leases) =>
-        life.run('taking the leases', async () => {
-          await this.members.leases.answered(sent, leases);
-          this.#leaseBell.ring();
-        }),
-      clock: CLOCK,
-      log: this.log,
-    });
+    this.#reporter = this.#newReporter();
     this.#handleStreams();
     this.#topology = this.#topologyFeed();
     this.#bulletin = new Bulletin({
@@ -353,6 +335,28 @@ export class Agent {
         this.#topology.update();
         this.monitor.look();
       },
+    });
+  }
+
+  #newReporter(): Reporter {
+    return new Reporter({
+      monitor: this.monitor,
+      host: this.config.host,
+      reports: () => this.members.reports(),
+      services: () => ({
+        ...reportsOf(this.services),
+        ...this.#addresses.report(),
+        ...(this.recovery.recovering && { recovering: true }),
+      }),
+      leases: () => this.members.leases.areNeeded || this.monitor.claims,
+      send: (id, request) => this.#report(id, request),
+      onTaken: (sent, leases) =>
+        this.#life.run('taking the leases', async () => {
+          await this.members.leases.answered(sent, leases);
+          this.#leaseBell.ring();
+        }),
+      clock: CLOCK,
+      log: this.log,
     });
   }
 
