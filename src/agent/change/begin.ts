@@ -117,6 +117,9 @@ function begin(agent: Agent, request: ChangeRequest, manner: Manner): Promise<Ch
         hint: 'give each change an id of its own, or none',
       });
     if (known !== undefined) return answerFor(agent, known);
+    // A host that is only late with its report must not pass for a lost one.
+    if (request.edit?.kind === 'remove-host' || request.edit?.kind === 'replace-host')
+      await agent.decider.awaitNews();
     const status = await currentStatus(agent);
     const { revision = 0, document = null } = view.cluster ?? {};
     if (request.revision !== undefined && request.revision !== revision) throw conflict();

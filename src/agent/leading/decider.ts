@@ -16,6 +16,7 @@ import {
 import { isFromRecordedHost, isNews } from '../../decide/group/report-filter.ts';
 import { nextDecisionIn, ROUND_MS } from '../../decide/group/next-decision.ts';
 import { acceptMaintenance } from '../../decide/group/maintenance.ts';
+import { awaitsNews } from '../../decide/group/news.ts';
 import { acceptRequest, type GroupRequest } from '../../decide/group/request.ts';
 import { hostAboutToFail } from '../../decide/group/stall.ts';
 import type { SiteView } from '../../decide/group/site-view.ts';
@@ -23,7 +24,7 @@ import type { GroupRecord, MaintenanceRequest } from '../../model/record.ts';
 import type { ArchiveReport, RouterReport } from '../../model/report.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
 import type { Clock } from '../../system/clock.ts';
-import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
+import { Bell, sleep, type Lifecycle } from '../../system/lifecycle.ts';
 import type { EventDraft } from '../../system/event.ts';
 import type { Log } from '../../system/log.ts';
 import { same } from '../../system/same.ts';
@@ -34,6 +35,11 @@ import type { ReportRequest } from '../../contract/reports.ts';
 
 /** The number of attempts to write an operation into a record that changes concurrently. */
 const TRIES = 5;
+/** How long a request waits at most for reports that it lacks, and how often it looks for them. */
+const NEWS_MS = 5_000;
+const NEWS_POLL_MS = 50;
+/** These requests do not depend on reports. */
+const BLIND: ReadonlySet<string> = new Set(['pause', 'resume', 'reload', 'check']);
 
 type Accept = (input: DecisionInput, record: GroupRecord) => ReturnType<typeof acceptRequest>;
 
@@ -289,7 +295,22 @@ export class Decider {
     return { current, accepted: accept(this.#input(spec, group, current.record), current.record) };
   }
 
-  async #accept({ group }: { group: string }, accept: Accept): Promise<void> {
+  /** Waits for reports that may arrive in a moment, so that a request is judged by them. */
+  async awaitNews(
+    groups: readonly string[] = [...this.#options.view.groups.keys()],
+  ): Promise<void> {
+    const { clock, store } = this.#options;
+    const lacks = (group: string): boolean => {
+      const context = this.contextOf(group);
+      return context !== null && awaitsNews(context, ...Object.keys(context.record.members));
+    };
+    const end = clock.now() + NEWS_MS;
+    while (groups.some(lacks) && clock.now() < end && store.leadership().self)
+      await sleep(NEWS_POLL_MS, undefined, clock);
+  }
+
+  async #accept({ group, kind }: { group: string; kind: string }, accept: Accept): Promise<void> {
+    if (!BLIND.has(kind)) await this.awaitNews([group]);
     for (let tries = 0; tries < TRIES; tries += 1) {
       const { current, accepted } = this.#tryOn(group, accept);
       if (accepted.record === current.record) return;

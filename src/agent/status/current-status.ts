@@ -46,6 +46,7 @@ export async function currentStatus(
     router: (group, host) => decider.router(group, host),
     agents: agent.agents(),
     heard: new Map([...decider.agents].filter(([host]) => isHeard(hearing, host))),
+    silentMs: (host) => decider.silentMs(host),
     leader: { host: config.host, pid: process.pid },
     voters: agent.voters(),
     release: (host) =>

@@ -137,6 +137,17 @@ describe('the status of a group', () => {
     ]);
   });
 
+  it('says that nothing is known about a member, and is down only when its host counts as lost', () => {
+    const scene = new Scene(['n1']);
+    const after = (ms: number) => group(statusAt(scene, { silentMs: () => ms }));
+    scene.report('n1', { state: 'starting', pid: null, ready: false, incarnation: 0 });
+    expect(after(0)).toMatchObject({ state: 'degraded', members: [{ state: 'unknown' }] });
+    delete scene.reports['n1'];
+    const reason = 'nothing is known about the primary n1: the agent of h1 does not report';
+    expect(after(3_500)).toMatchObject({ state: 'degraded', reason });
+    expect(after(60_000)).toMatchObject({ state: 'down', reason });
+  });
+
   it('shows the progress of archiving, and is degraded while archiving fails', () => {
     const scene = new Scene();
     expect(group(statusAt(scene)).archive).toBe(null);

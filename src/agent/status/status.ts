@@ -17,12 +17,13 @@ import type {
 import { backupTroubles } from '../../decide/cluster/backups.ts';
 import { progressOf } from '../../members/archiver/archiving.ts';
 import type { AgentAddress } from '../../model/agents.ts';
-import { FRESH_MS, type Seen } from '../../decide/group/context.ts';
+import { FRESH_MS, isBlank, type Seen } from '../../decide/group/context.ts';
 import { warnings } from '../../decide/cluster/health.ts';
 import { electionWait, whyNoSuccessor } from '../../decide/group/election-wait.ts';
 import { damageProblems } from '../../decide/group/damage.ts';
 import { beingRemoved } from '../../decide/cluster/hosts.ts';
 import { displayName, slotName } from '../../decide/group/goals.ts';
+import { patienceMs } from '../../decide/group/news.ts';
 import { acknowledgementsOf } from '../../decide/group/quorum.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
 import type {
@@ -76,6 +77,8 @@ export interface StatusInput {
       recovering?: boolean;
     }
   >;
+  /** For how long the host's agent has not reported to this one, in ms. Default: for very long. */
+  silentMs?: (host: string) => number;
   /** This agent, which is the leading agent. */
   leader: { host: string; pid: number };
   voters: readonly string[];
@@ -141,7 +144,8 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
   const record = input.records.get(spec.name) ?? null;
   const reportOf = (member: string): MemberReport | null => {
     const seen = input.seen(spec.name)[member];
-    return seen !== undefined && input.now - seen.at <= FRESH_MS ? seen.report : null;
+    const isFresh = seen !== undefined && input.now - seen.at <= FRESH_MS;
+    return isFresh && !isBlank(seen.report) ? seen.report : null;
   };
   const primary = record?.primary == null ? null : reportOf(record.primary);
   const major =
@@ -180,6 +184,8 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     record,
     members,
     reports,
+    isAwaited: (host) => (input.silentMs?.(host) ?? Infinity) < patienceMs(spec),
+    isHeard: (host) => input.now - (input.heard.get(host)?.at ?? -Infinity) <= FRESH_MS,
     stopped: input.document?.stopped === true,
     settled: input.settled(spec.name),
     site: input.site,
@@ -410,6 +416,9 @@ interface Look {
   backups: GroupStatus['backups'];
   /** The last report of each member; null if it is missing or too old. */
   reports: ReadonlyMap<string, MemberReport | null>;
+  /** Whether the host does not count as lost yet, and whether its agent has reported of late. */
+  isAwaited: (host: string) => boolean;
+  isHeard: (host: string) => boolean;
   stopped: boolean;
   settled: boolean;
   site: SiteStatus | null;
@@ -417,6 +426,9 @@ interface Look {
 }
 
 type Health = Pick<GroupStatus, 'state' | 'reason'>;
+
+const unknownReason = ({ isHeard }: Look, what: string, host: string): string =>
+  `nothing is known about ${what}: the agent of ${host} ${isHeard(host) ? 'has not reported on it yet' : 'does not report'}`;
 
 /** The health of a group. The worst situation is checked first. */
 function health(look: Look): Health {
@@ -454,18 +466,13 @@ function health(look: Look): Health {
   if (look.site?.handOver === 'checkpoint' || look.site?.handOver === 'stop')
     return { state: 'down', reason: `this site hands over to ${look.site.peer.cluster}` };
   if (primary === undefined || primary.state !== 'running') {
-    const why =
-      primary?.error?.message ??
-      (primary?.state === 'unknown'
-        ? `the agent of ${primary.host} does not report`
-        : `it is ${primary?.state ?? 'missing'}`);
+    const isUnknown = primary?.state === 'unknown';
+    const own = isUnknown
+      ? unknownReason(look, `the primary ${primary.name}`, primary.host)
+      : `the primary ${record.primary} does not accept writes: ${primary?.error?.message ?? `it is ${primary?.state ?? 'missing'}`}`;
+    if (isUnknown && look.isAwaited(primary.host)) return { state: 'degraded', reason: own };
     const others = whyNoSuccessor(record, (name) => look.reports.get(name) ?? null);
-    return {
-      state: 'down',
-      reason: [`the primary ${record.primary} does not accept writes: ${why}`, ...others].join(
-        '; ',
-      ),
-    };
+    return { state: 'down', reason: [own, ...others].join('; ') };
   }
   const waiting = quorumReason(record, look.reports.get(record.primary) ?? null);
   if (waiting !== null)
@@ -488,6 +495,11 @@ function standbyHealth(look: Look, record: GroupRecord): Health {
     return {
       state: 'down',
       reason: `this site is the primary one, and the group gets a primary as soon as a member has all that was handed over`,
+    };
+  if (leader?.state === 'unknown' && leader.step === null)
+    return {
+      state: look.isAwaited(leader.host) ? 'degraded' : 'down',
+      reason: unknownReason(look, `${leader.name}, which follows ${peer}`, leader.host),
     };
   if (leader === undefined || (leader.pid === null && leader.state !== 'attaching'))
     return {
@@ -537,10 +549,8 @@ function quorumReason(record: GroupRecord, primary: MemberReport | null): string
 }
 
 /** What differs from the manifest although the group works, one sentence for each difference. */
-function troubles(
-  { spec, members, archive, backups, routers }: Look,
-  record: GroupRecord,
-): string[] {
+function troubles(look: Look, record: GroupRecord): string[] {
+  const { spec, members, archive, backups, routers } = look;
   const others = members.filter((member) => member.name !== record.primary);
   const wanted = others.filter(
     (member) => spec.members[member.name] !== undefined && member.stoppedSince === undefined,
@@ -562,9 +572,10 @@ function troubles(
     voiceless.length === 0;
   return [
     ...stoppedReasons(members),
-    ...troubled.map(
-      (member) =>
-        `${member.name} is ${member.step ?? member.state}${member.error === null ? '' : ` (${member.error.message})`}`,
+    ...troubled.map((member) =>
+      member.state === 'unknown' && member.step === null
+        ? unknownReason(look, member.name, member.host)
+        : `${member.name} is ${member.step ?? member.state}${member.error === null ? '' : ` (${member.error.message})`}`,
     ),
     ...warnings(members),
     ...voiceless.map(
@@ -578,7 +589,9 @@ function troubles(
     ...routers.flatMap(({ name = 'the router', host, pid, error }) =>
       pid !== null && error === null
         ? []
-        : [`${name} on ${host} accepts no clients${error === null ? '' : `: ${error.message}`}`],
+        : error === null && !look.isHeard(host)
+          ? [unknownReason(look, `${name} on ${host}`, host)]
+          : [`${name} on ${host} accepts no clients${error === null ? '' : `: ${error.message}`}`],
     ),
     ...(archive?.error == null ? [] : [`WAL is not archived: ${archive.error.message}`]),
     ...(begins && record.voterChange === null ? ['the voters are still being chosen'] : []),

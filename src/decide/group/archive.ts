@@ -7,6 +7,7 @@ import type { Succession } from '../../model/upgrade.ts';
 import { same } from '../../system/same.ts';
 import { FRESH_MS, isMember, lsnNumber, streams, type Context } from './context.ts';
 import { endpoint } from './goals.ts';
+import { awaitsNews } from './news.ts';
 
 /**
  * How long the archiving host's agent may be silent before another host takes over. This is long
@@ -210,7 +211,7 @@ function chooseSources(
     const back = context.heldFor(`archive-well:${member.name}`, well);
     return {
       member,
-      kept: member.name === present && lost < LOST_MS,
+      kept: member.name === present && (lost < LOST_MS || awaitsNews(context, member.name)),
       taken: well && (present === undefined || back >= BACK_MS),
     };
   });

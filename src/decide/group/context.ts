@@ -77,6 +77,14 @@ export const leaseOverMs = (spec: GroupSpec, record: Timed): number =>
 /** A report older than this is ignored, because it may no longer describe the current state. */
 export const FRESH_MS = 3_000;
 
+/** Whether this is one of the first reports of an agent, which has not looked at its member yet. */
+export const isBlank = (report: MemberReport): boolean =>
+  report.state === 'starting' &&
+  report.incarnation === 0 &&
+  !report.empty &&
+  report.error === null &&
+  report.stall === undefined;
+
 export class Context {
   readonly input: DecisionInput;
   record: GroupRecord;
@@ -96,6 +104,12 @@ export class Context {
   report(member: string): MemberReport | null {
     const seen = this.input.seen[member];
     return seen !== undefined && this.input.now - seen.at <= FRESH_MS ? seen.report : null;
+  }
+
+  /** Like report(), but also null if the report says nothing about the member. See news.ts. */
+  known(member: string): MemberReport | null {
+    const report = this.report(member);
+    return report === null || isBlank(report) ? null : report;
   }
 
   /**
@@ -230,7 +244,7 @@ export function streams(context: Context, name: string): boolean {
   const goal = context.record.members[name]?.goal;
   if (goal?.kind === 'follow' && goal.upstream.site !== undefined) return true;
   const followed = followedBy(goal) ?? context.record.primary;
-  const upstream = followed === null ? null : context.report(followed);
+  const upstream = followed === null ? null : context.known(followed);
   const present = new Set([null, NO_TERM, context.record.term]);
   return (
     upstream === null ||

@@ -5,6 +5,7 @@
 import { Context, type Decision, type DecisionInput } from './context.ts';
 import { settleGoals } from './goals.ts';
 import { newMember } from './members.ts';
+import { noteNews } from './news.ts';
 import { rulesFor } from './rules.ts';
 import { beginStandby } from './standby-site.ts';
 import type { GroupRecord } from '../../model/record.ts';
@@ -25,6 +26,7 @@ export function decideGroup(input: DecisionInput): Decision {
     if (first === undefined) throw new Error(`group ${input.spec.name} has no primary in its spec`);
     context.change({ members: { [first.name]: newMember(context, first.name) } });
   }
+  noteNews(context);
   for (let round = 0; round < MAX_ROUNDS; round += 1) {
     const changed = rulesFor(context).some((rule) => rule.apply(context));
     settleGoals(context);

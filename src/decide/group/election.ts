@@ -18,8 +18,9 @@ import {
 } from './context.ts';
 import { endpoint } from './goals.ts';
 import { markUnheard, tellIfBehind } from './lost-wal.ts';
+import { awaitsNews } from './news.ts';
 import { proveByPromise } from './proof.ts';
-import { callOff, resume } from './resume.ts';
+import { callOff, resume, unjoinedAbsentees } from './resume.ts';
 import { beforeStraying, cannotReach, forkBefore, nextTimeline } from './timelines.ts';
 import { mayElect } from './quorum.ts';
 import {
@@ -212,6 +213,9 @@ export function elect(context: Context): boolean {
     electors(context, promotion, promised) ?? electorsWithAstray(context, promotion, promised);
   if (set === null || !promotion.predecessors.every((writer) => cannotAcknowledge(context, writer)))
     return false;
+  // A restart in place would have these members copied again.
+  const absentees = promotion.restart === true ? unjoinedAbsentees(context) : [];
+  if (awaitsNews(context, ...absentees.map(({ name }) => name))) return false;
   if (resume(context, promotion, promised)) return true;
   const stopped = ({ member }: PromisedMember): number => Number(isStopped(context, member.name));
   const [best] = set.toSorted(
@@ -227,13 +231,7 @@ export function elect(context: Context): boolean {
   // If the member with the most WAL is down, no other candidate can stream from it. A replica is
   // then promoted itself, even if the manifest no longer names it; any other member is waited for.
   const serves = context.report(best.member.name)?.ready === true && !stopped(best);
-  // A member that has written its own WAL can't stream, so it must have all of the group's WAL.
-  // Nor can one with WAL from beyond a fork.
-  const able = set.filter(({ position, has }) =>
-    position.astray
-      ? covers(has, best.has)
-      : isStrayed(best) || !cannotReach(context.record.timelines, has, best.position),
-  );
+  const able = ableAmong(context, set);
   const candidate =
     serves || !isPromotable(context, best.member) ? choose(context, promotion, able) : best;
   if (candidate === undefined) return false;
@@ -279,6 +277,20 @@ export function elect(context: Context): boolean {
     message: `elected ${candidate.member.name} as the primary of term ${context.record.term}, which ${names.join(', ')} promised${how}`,
   });
   return true;
+}
+
+/**
+ * The members that have the best WAL of the set, or can stream the rest. One that has written its
+ * own WAL can't stream, nor can one with WAL from beyond a fork.
+ */
+function ableAmong({ record }: Context, set: PromisedMember[]): PromisedMember[] {
+  const [best] = set.toSorted(byWal);
+  if (best === undefined) return [];
+  return set.filter(({ position, has }) =>
+    position.astray
+      ? covers(has, best.has)
+      : isStrayed(best) || !cannotReach(record.timelines, has, best.position),
+  );
 }
 
 /**
@@ -337,7 +349,7 @@ function electors(
     // manifest no longer names are left, one with data will do.
     return (
       agreed &&
-      set.some(({ member }) =>
+      ableAmong(context, set).some(({ member }) =>
         set === promised ? isPromotable(context, member) : isCandidate(context, member),
       )
     );
@@ -381,7 +393,7 @@ function everyoneAnswered(context: Context, promised: string[], writers: string[
       member.goal.kind !== 'remove' &&
       member.stoppedSince === undefined &&
       !writers.includes(member.name) &&
-      context.report(member.name) !== null,
+      (context.report(member.name) !== null || awaitsNews(context, member.name)),
   );
   return (
     context.heldFor(`promises:${context.record.term}`, true) >= ASYNC_WAIT_MS ||

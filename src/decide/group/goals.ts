@@ -3,7 +3,8 @@
  * goal themselves, so that goals and record can't disagree.
  */
 import { same } from '../../system/same.ts';
-import { covers, FRESH_MS, positionOf, type Context } from './context.ts';
+import { covers, positionOf, type Context } from './context.ts';
+import { HICCUP_MS } from './news.ts';
 import { followerName, startNewIncarnation } from './proof.ts';
 import { synchronousNames } from './quorum.ts';
 import { hasUntriedData } from './recall.ts';
@@ -38,7 +39,7 @@ export function settleGoals(context: Context): void {
     if (context.record.pausedSince !== undefined && hasStopped(context, member))
       context.changeMember(member.name, { restarts: member.restarts + 1 });
     // A server whose data are not consistent yet learns of its upstream only by a restart.
-    const isStarting = !member.joined && context.report(member.name)?.state === 'starting';
+    const isStarting = !member.joined && context.known(member.name)?.state === 'starting';
     if (isStarting && member.goal.kind === 'promise' && goal.kind === 'follow')
       context.changeMember(member.name, { restarts: member.restarts + 1 });
     if (goal.kind === 'remove') {
@@ -218,7 +219,7 @@ const watches = (context: Context, { role }: MemberRecord, upstream: string): bo
   upstream === context.record.primary &&
   context.record.standbySite !== true &&
   context.record.pausedSince === undefined &&
-  context.silence(upstream) > FRESH_MS;
+  context.silence(upstream) > HICCUP_MS;
 
 function baseFor(context: Context, member: MemberRecord, primary: string): { base?: Endpoint } {
   const base = baseOf(context, member, primary);

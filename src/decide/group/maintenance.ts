@@ -7,6 +7,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { Context, isStopped, known, streams, type DecisionInput } from './context.ts';
 import { finish } from './finish.ts';
 import { settleGoals } from './goals.ts';
+import { noNews, refuseUnknown } from './news.ts';
 import { startPromotion } from './promotion.ts';
 import { acknowledgementsOf } from './quorum.ts';
 import { refuseDuringSwitch } from './restore-request.ts';
@@ -110,9 +111,10 @@ function refuseOutage(context: Context, name: string): void {
     voter === primary || (voter !== name && !isStopped(context, voter) && streams(context, voter));
   for (const voters of voterSets(context)) {
     if (!voters.includes(name) || canCommit(voters, works)) continue;
+    const unknown = noNews(context, ...voters.filter((one) => one !== name && !works(one)));
     throw new PgorbitError(
       'unsafe',
-      `without ${name}, group ${group} could not commit: that takes ${acknowledgementsOf(voters.length) + 1} of the voters ${voters.join(', ')}, and only ${voters.filter(works).join(', ') || 'none'} would be left`,
+      `without ${name}, group ${group} could not commit: that takes ${acknowledgementsOf(voters.length) + 1} of the voters ${voters.join(', ')}, and only ${voters.filter(works).join(', ') || 'none'} ${unknown === null ? 'would be left' : `is known to be left; ${unknown}`}`,
       { hint: `Start or add another voter first. ${anyway}; commits then wait.` },
     );
   }
@@ -126,6 +128,8 @@ function start(context: Context, { member: name }: Of<'start'>): void {
   const { stoppedSince, ...member } = context.member(name);
   const report = context.report(name);
   const isDown = report?.pid === null && report.state !== 'starting';
+  if (stoppedSince === undefined && context.record.pausedSince !== undefined)
+    refuseUnknown(context, name);
   // Without a pause, pgorbit starts a member that is down by itself.
   if (stoppedSince === undefined && !(isDown && context.record.pausedSince !== undefined)) return;
   refuseUnrepaired(context, name);

@@ -15,6 +15,7 @@ import { finish } from './finish.ts';
 import { startPromotionAcceptingLoss, startPromotion } from './promotion.ts';
 import { startRepair } from './proof.ts';
 import { hasReadyPrimary } from './members.ts';
+import { awaitsNews, noNews } from './news.ts';
 import { reinit } from './reinit.ts';
 import { hasSeveralDisks } from './witnesses.ts';
 import type { Rule } from './rules.ts';
@@ -115,12 +116,10 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
     return true;
   }
   if (operation.step === 'checkpoint') {
+    if (awaitsNews(context, operation.to)) return false;
     if (!isElectable(context, operation.to) || !streams(context, operation.to)) {
-      finish(
-        context,
-        false,
-        `${operation.to} cannot take over: it does not stream from ${operation.from}`,
-      );
+      const why = noNews(context, operation.to) ?? `it does not stream from ${operation.from}`;
+      finish(context, false, `${operation.to} cannot take over: ${why}`);
       return true;
     }
     const both = from?.reached === 'checkpoint' && to?.reached === 'checkpoint';
@@ -131,7 +130,8 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
       const why =
         both && missing.length > 0
           ? `${operation.to} has no complete copy of the logical slots ${missing.join(', ')} yet, which their consumers have to use first (\`pgorbit promote ${operation.to} --force\` does not wait for them)`
-          : `the checkpoints before the switchover took longer than ${STEP_MS / 1000} s`;
+          : (noNews(context, operation.from) ??
+            `the checkpoints before the switchover took longer than ${STEP_MS / 1000} s`);
       finish(context, false, `${why}; ${operation.from} remains the primary`);
       return true;
     }
@@ -149,10 +149,11 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
       finish(
         context,
         false,
-        `${operation.from} did not stop within ${STEP_MS / 1000} s; it remains the primary`,
+        `${noNews(context, operation.from) ?? `${operation.from} did not stop within ${STEP_MS / 1000} s`}; it remains the primary`,
       );
       return true;
     }
+    if (awaitsNews(context, operation.to)) return false;
     if (!isElectable(context, operation.to)) {
       context.changeMember(operation.from, {
         restarts: context.member(operation.from).restarts + 1,
@@ -160,7 +161,7 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
       finish(
         context,
         false,
-        `${operation.to} became unavailable while ${operation.from} was stopping; restarting ${operation.from}`,
+        `${noNews(context, operation.to) ?? `${operation.to} became unavailable while ${operation.from} was stopping`}; restarting ${operation.from}`,
       );
       return true;
     }
@@ -213,9 +214,10 @@ function promote(context: Context, operation: Of<'promote'>): boolean {
     finish(context, true, `${operation.to} is the primary`);
     return true;
   }
-  if (operation.acceptLoss) return false;
+  if (operation.acceptLoss || awaitsNews(context, operation.to)) return false;
   if (!isElectable(context, operation.to)) {
-    finish(context, false, `cannot promote ${operation.to}: it is no longer a running replica`);
+    const why = noNews(context, operation.to) ?? 'it is no longer a running replica';
+    finish(context, false, `cannot promote ${operation.to}: ${why}`);
     return true;
   }
   startPromotion(context, operation.to, { planned: false, operation: operation.id });
@@ -253,6 +255,7 @@ function restart(context: Context, operation: Of<'restart'>): boolean {
       finish(context, true, 'the restart is complete');
       return true;
     }
+    if (awaitsNews(context, next)) return false;
     if (operation.switchover === true && next === context.record.primary && hasReplica(context))
       return handOver(context, operation, next);
     context.change({ operation: { ...operation, left, current: next } });
@@ -291,11 +294,16 @@ function restart(context: Context, operation: Of<'restart'>): boolean {
     finish(
       context,
       false,
-      `${operation.current} did not come back within ${STEP_MS / 1000} s${report?.error ? `: ${report.error.message}` : ''}; the remaining members were not restarted`,
+      `${notBack(context, operation.current)}; the remaining members were not restarted`,
     );
     return true;
   }
   return false;
+}
+
+function notBack(context: Context, name: string): string {
+  const why = noNews(context, name) ?? context.report(name)?.error?.message;
+  return `${name} did not come back within ${STEP_MS / 1000} s${why === undefined ? '' : `: ${why}`}`;
 }
 
 /** Whether there is a replica to switch over to. False on a standby site, which has no primary. */
@@ -341,6 +349,12 @@ function reclone(context: Context, operation: Of<'reclone'>): boolean {
       finish(context, true, 'all members have been recloned');
       return true;
     }
+    if (awaitsNews(context, next)) return false;
+    const unknown = context.record.members[next]?.role === 'standby' ? null : noNews(context, next);
+    if (unknown !== null) {
+      finish(context, false, `${unknown}; it and the remaining members were not recloned`);
+      return true;
+    }
     // A standby may be recloned in any state, since a user has asked for it.
     const usable =
       next !== context.record.primary &&
@@ -355,9 +369,10 @@ function reclone(context: Context, operation: Of<'reclone'>): boolean {
     context.change({ operation: { ...operation, current: null } });
     return true;
   }
-  const report = context.report(current);
+  const report = context.known(current);
   const waited = context.heldFor(`${operation.id}:${current}:${operation.step}`, true);
   if (operation.step === 'drain') {
+    if (awaitsNews(context, current, context.record.primary)) return false;
     const drained = report !== null && report.pid === null;
     // Until a primary runs again, this member may have commits that no other one has.
     if (
@@ -365,7 +380,8 @@ function reclone(context: Context, operation: Of<'reclone'>): boolean {
       hasSeveralDisks(context) &&
       !hasReadyPrimary(context)
     ) {
-      finish(context, false, `${current} was not recloned, because the primary is unavailable`);
+      const why = noNews(context, context.record.primary) ?? 'the primary is unavailable';
+      finish(context, false, `${current} was not recloned, because ${why}`);
       return true;
     }
     if (drained) {
@@ -387,7 +403,7 @@ function reclone(context: Context, operation: Of<'reclone'>): boolean {
       finish(
         context,
         false,
-        `${current} was in use for ${Math.round(operation.drainMs / 1000)} s without a pause; it will be recloned later`,
+        `${noNews(context, current) ?? `${current} was in use for ${Math.round(operation.drainMs / 1000)} s without a pause`}; it will be recloned later`,
       );
     }
     return true;
@@ -399,12 +415,9 @@ function reclone(context: Context, operation: Of<'reclone'>): boolean {
   // The time for copying depends on the amount of data, so it has no limit.
   const copying = report?.state === 'attaching';
   const sinceCopy = context.heldFor(`copied:${operation.id}:${current}`, !copying);
+  if (awaitsNews(context, current)) return false;
   // After an error, count from the start of the step, so that retries cannot extend the limit.
   if (copying || (report?.error == null ? sinceCopy : waited) <= STEP_MS) return false;
-  finish(
-    context,
-    false,
-    `${current} did not come back within ${STEP_MS / 1000} s${report?.error ? `: ${report.error.message}` : ''}`,
-  );
+  finish(context, false, notBack(context, current));
   return true;
 }

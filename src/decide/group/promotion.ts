@@ -10,6 +10,7 @@ import {
   type Context,
 } from './context.ts';
 import { finish } from './finish.ts';
+import { awaitsReplicas } from './news.ts';
 import { carryProofOver, startRepair } from './proof.ts';
 import { repairRecalled, successor } from './recall.ts';
 import { assignTimeline, nextTimeline, withTimelines } from './timelines.ts';
@@ -217,12 +218,9 @@ export function primaryDown(context: Context): boolean {
   const next = gone ? successor(context) : candidates(context)[0];
   // During `election_delay` the primary is restarted in place.
   const patient = context.heldFor(`lost:${record.term}`, true) < spec.electionDelayMs;
-  const mayFailOver =
-    next !== undefined &&
-    spec.failover === 'automatic' &&
-    (gone || report.cleanStop !== true) &&
-    !patient;
-  if (mayFailOver) {
+  const isDue = spec.failover === 'automatic' && (gone || report.cleanStop !== true) && !patient;
+  if (isDue && next === undefined && awaitsReplicas(context)) return false;
+  if (isDue && next !== undefined) {
     const end = report.ended ? 'was stopped by its agent' : 'crashed';
     const what = gone ? 'has lost its data' : isAway ? 'has lost its storage' : end;
     const interrupted = record.operation;
@@ -342,11 +340,13 @@ export function promotionFailed(context: Context): boolean {
     ? (report.error?.message ?? 'it failed')
     : `it took more than ${PROMOTION_MS / 1000} s`;
   if (!traitsOf(context.spec).readsLeftWal) return electAgain(context, promotion, why);
+  const other = candidates(context).find((name) => name !== promotion.candidate);
+  if (other === undefined && awaitsReplicas(context)) return false;
   // If WAL of the old primary is damaged, do not restart the old primary: it would start without
   // the damaged part, and nobody would notice the loss.
   const spared = report?.error?.code === 'wal-invalid' ? promotion.primary : null;
   const next =
-    candidates(context).find((name) => name !== promotion.candidate) ??
+    other ??
     promotion.predecessors.find(
       ({ member, onlyFollowed }) =>
         context.record.members[member] !== undefined &&

@@ -78,6 +78,8 @@ describe('an old primary that is not rewound yet', () => {
     expect(waitOf(scene)).toBe(
       'it waits for a replica that can continue from the WAL of n3; n2 does not answer',
     );
+    scene.report('n2', { ...down(false), timeline: null });
+    expect(promise(scene, 'n2', 2, '0/210').decide().promotion?.candidate).toBe('n2');
   });
 
   it('is not recalled while its agent may still begin the rewind', () => {

@@ -42,7 +42,7 @@ export function successor(context: Context): string | undefined {
   const { members, primary, term, voters } = context.record;
   const found = Object.values(members).find((member) => {
     const { name, role, incarnation } = member;
-    const report = context.report(name);
+    const report = context.known(name);
     return (
       name !== primary &&
       role === 'replica' &&

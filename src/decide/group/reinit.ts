@@ -10,6 +10,7 @@ import { lsnNumber, type Context } from './context.ts';
 import { isDamaged } from './damage.ts';
 import { finish } from './finish.ts';
 import { hasReadyPrimary } from './members.ts';
+import { awaitsNews, noNews, refuseUnknown } from './news.ts';
 import { startRepair } from './proof.ts';
 import { acknowledgementsOf } from './quorum.ts';
 import { baseOf, upstreamOf, whyNoSource } from './source.ts';
@@ -67,6 +68,7 @@ function refuseMember(context: Context, name: string): void {
     );
   if (onStandbySite && input.site?.upstream?.writable !== true)
     refuse('the other site has no running primary', 'Try again when it has one.');
+  if (!isLeader) refuseUnknown(context, record.primary);
   if (!isLeader && !hasReadyPrimary(context))
     refuse(
       `group ${record.group} has no running primary, and ${name} may have commits that no other member has`,
@@ -157,9 +159,10 @@ function awaitOtherVoters(context: Context, operation: Reinit, name: string): bo
       context.changeMember(name, { restarts: context.member(name).restarts + 1 });
     return end(context, false, `${name} keeps its data, because ${why}`);
   };
+  if (awaitsNews(context, record.primary)) return false;
   const primary = context.report(record.primary ?? '');
   if (primary === null || !primary.ready || name === record.primary)
-    return giveUp('the primary is unavailable');
+    return giveUp(noNews(context, record.primary) ?? 'the primary is unavailable');
   const report = context.report(name);
   const stopped =
     report?.pid === null &&
@@ -177,7 +180,7 @@ function awaitOtherVoters(context: Context, operation: Reinit, name: string): bo
   }
   if (context.heldFor(`drain:${key}`, true) <= STEP_MS) return false;
   const why = stopped ? 'the other voters did not catch up' : 'it did not stop';
-  return giveUp(`${why} within ${STEP_MS / 1000} s`);
+  return giveUp(noNews(context, name) ?? `${why} within ${STEP_MS / 1000} s`);
 }
 
 /** The time for a copy depends on the amount of data, so it has no limit. */

@@ -18,6 +18,7 @@ import { isDamaged, noteCheck } from './damage.ts';
 import { beginReinit } from './reinit.ts';
 import { finish, RESULTS_KEPT } from './finish.ts';
 import { refuseForMaintenance } from './maintenance.ts';
+import { noNews, refuseUnknown } from './news.ts';
 import { acceptRestore, refuseDuringSwitch } from './restore-request.ts';
 import { cannotHandOver, isFailoverDue } from './stall.ts';
 import type { GroupRecord, OperateRequest, Operation } from '../../model/record.ts';
@@ -187,6 +188,7 @@ function operationFor(
       }
       if (request.member !== record.primary) refuseWithoutStorage(context, request.member);
       if (request.member !== record.primary && !isElectable(context, request.member)) {
+        refuseUnknown(context, request.member);
         throw new PgorbitError(
           'unsafe',
           `cannot promote ${request.member}: it is not a running replica of group ${record.group}`,
@@ -318,7 +320,8 @@ function presentPrimary(context: Context): string {
   if (primary === null || !context.report(primary)?.ready) {
     throw new PgorbitError(
       'unsafe',
-      `group ${context.record.group} has no running primary to switch over from`,
+      noNews(context, primary) ??
+        `group ${context.record.group} has no running primary to switch over from`,
       { hint: `pgorbit promote ${candidates(context)[0] ?? 'MEMBER'} --force` },
     );
   }
@@ -329,17 +332,21 @@ function switchoverTarget(context: Context, wanted: string | null): string {
   if (wanted === null) {
     const able = candidates(context).filter((name) => streams(context, name));
     const best = able.find((name) => !isDamaged(context, name)) ?? able[0];
-    if (best === undefined)
-      throw new PgorbitError(
-        'unsafe',
-        `group ${context.record.group} has no streaming replica that could take over`,
-        { hint: 'pgorbit status' },
-      );
-    return best;
+    if (best !== undefined) return best;
+    const replicas = Object.values(context.record.members).filter(({ role }) => role === 'replica');
+    const unknown = noNews(context, ...replicas.map(({ name }) => name));
+    throw new PgorbitError(
+      'unsafe',
+      unknown === null
+        ? `group ${context.record.group} has no streaming replica that could take over`
+        : `no replica of group ${context.record.group} is known to stream, and ${unknown}`,
+      { hint: 'pgorbit status' },
+    );
   }
   known(context, [wanted]);
   if (wanted === context.record.primary)
     throw new PgorbitError('usage', `${wanted} is already the primary`);
+  refuseUnknown(context, wanted);
   if (!isElectable(context, wanted) || !streams(context, wanted)) {
     throw new PgorbitError(
       'unsafe',

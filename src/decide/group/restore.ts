@@ -12,6 +12,7 @@ import { purposeOf, type Purpose } from '../../model/upgrade.ts';
 import type { ErrorReport } from '../../system/errors.ts';
 import { covers, isMember, leaseOverMs, type Context } from './context.ts';
 import { finish, RESULTS_KEPT } from './finish.ts';
+import { awaitsNews } from './news.ts';
 import { HEARD_MS } from './promotion.ts';
 import { startNewIncarnation } from './proof.ts';
 import { isMajority } from './quorum.ts';
@@ -171,6 +172,7 @@ function awaitWriters(context: Context, restore: Restore): boolean {
 /** A server outlives its agent, so silence counts only if nobody hears from the server either. */
 function seemsDown(context: Context, name: string): boolean {
   const report = context.report(name);
+  if (awaitsNews(context, name)) return false;
   if (report !== null)
     return report.pid === null && (report.reached === 'stop' || report.failures > 0);
   if (traitsOf(context.spec).readsLeftWal) return true;
@@ -263,7 +265,7 @@ function awaitSwitch(context: Context, restore: Restore): boolean {
     report.incarnation === incarnation;
   if (!isReady || !areFenced(context, writers)) return false;
   const reads = (other: string): boolean =>
-    context.report(other) !== null && !hasStopped(context, other);
+    (context.report(other) !== null || awaitsNews(context, other)) && !hasStopped(context, other);
   // After an upgrade, the former data have no row that the new ones lack.
   const purpose = purposeOf(restore.source);
   if (purpose !== 'upgrade' && waited < READERS_MS && Object.keys(record.members).some(reads))
@@ -275,7 +277,7 @@ function awaitSwitch(context: Context, restore: Restore): boolean {
 }
 
 function hasStopped(context: Context, name: string): boolean {
-  const report = context.report(name);
+  const report = context.known(name);
   return report?.goalTerm === context.record.term && report.pid === null;
 }
 

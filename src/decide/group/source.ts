@@ -1,6 +1,7 @@
 /** Chooses the upstream from which a member streams its WAL, and the member that it copies. */
 import { followedBy, isMember, lsnNumber, positionOf, streams, type Context } from './context.ts';
 import { isDamaged } from './damage.ts';
+import { awaitsNews, noNews } from './news.ts';
 import type { MemberRecord } from '../../model/record.ts';
 import type { Role } from '../../model/spec.ts';
 import { traitsOf } from '../../model/storage.ts';
@@ -35,7 +36,10 @@ export function upstreamOf(context: Context, member: MemberRecord, primary: stri
       const given = reaching === 'yes' && (!member.joined || back >= BACK_MS);
       return {
         name,
-        kept: name === present && lost < LOST_MS && (member.joined || reaching === 'yes'),
+        kept:
+          name === present &&
+          (awaitsNews(context, name, member.name) ||
+            (lost < LOST_MS && (member.joined || reaching === 'yes'))),
         taken: well && given,
       };
     });
@@ -108,6 +112,10 @@ export function baseOf(context: Context, member: MemberRecord, primary: string):
     return asked;
   const ofLogger = sources(context, member).some((name) => context.member(name).role === 'logger');
   if (!ofLogger && !isDamaged(context, upstreamOf(context, member, primary))) return null;
+  // A change of the goal would interrupt the copy.
+  const present = member.goal.kind === 'follow' ? member.goal.base?.member : undefined;
+  if (present !== undefined && hasGroupsData(context, present) && awaitsNews(context, present))
+    return present;
   const rank = (name: string): number =>
     name === primary ? 1 : context.member(name).role === 'replica' ? 0 : 2;
   const sound = Object.keys(context.record.members)
@@ -133,5 +141,7 @@ export function whyNoSource(context: Context, name: string, member: MemberRecord
     return 'a replica is a clone, and a standby is not on the shared volume';
   const works =
     name === context.record.primary ? context.report(name)?.ready : isHealthy(context, name);
-  return works && hasGroupsData(context, name) ? null : 'it does not stream';
+  return works && hasGroupsData(context, name)
+    ? null
+    : (noNews(context, name) ?? 'it does not stream');
 }

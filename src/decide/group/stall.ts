@@ -5,6 +5,7 @@
  */
 import { candidates, isStopped, problemOf, type Context } from './context.ts';
 import { finish } from './finish.ts';
+import { awaitsNews } from './news.ts';
 import { HEARD_MS, startPromotion } from './promotion.ts';
 import { acknowledgementsOf } from './quorum.ts';
 import { awaitsFirstReplica } from './upgrade-followers.ts';
@@ -62,7 +63,7 @@ function withoutVotersMs(context: Context, primary: string): number | null {
   if (awaitsFirstReplica(context.record)) return null;
   const others = (voterChange?.to ?? voters).filter((name) => name !== primary);
   const confirming = others.filter((name) => {
-    const report = context.report(name);
+    const report = context.known(name);
     return (
       own.followers.some((one) => one.name === name && one.term === term) &&
       (report === null || (report.streamingFrom !== null && (report.heardMs ?? 0) < HEARD_MS))
@@ -166,6 +167,8 @@ export function primaryHung(context: Context): boolean {
     tellOnce('commits-stalled', `the primary ${primary} does not work: ${what}`);
   if (hang.forMs < stallTimeoutOf(context.spec) + context.spec.electionDelayMs) return false;
   const next = automaticSuccessorOf(context, primary, hang.cause);
+  const others = Object.keys(context.record.members).filter((name) => name !== primary);
+  if ('why' in next && awaitsNews(context, ...others)) return false;
   if ('why' in next || hang.forMs < patienceOf(context)) {
     const why =
       'why' in next

@@ -13,6 +13,7 @@ import {
 } from './context.ts';
 import { finish } from './finish.ts';
 import { newMember } from './members.ts';
+import { awaitsNews } from './news.ts';
 import { proveByTimeline, startNewIncarnation } from './proof.ts';
 import { nextTimeline } from './timelines.ts';
 import type { MemberRecord } from '../../model/record.ts';
@@ -105,6 +106,9 @@ export function takeOverSite(context: Context): boolean {
   );
   const candidate = able.find((name) => name === record.primary) ?? able[0];
   if (candidate === undefined) return false;
+  // The first voters are those that are known to stream.
+  const choosesVoters = end !== null && spec.commit === 'quorum';
+  if (choosesVoters && awaitsNews(context, ...Object.keys(record.members))) return false;
   if (record.operation !== null)
     finish(context, false, 'canceled because this site becomes the primary site');
   const { standbySite: _standbySite, ...plain } = context.record;
@@ -170,7 +174,7 @@ export function leaderLost(context: Context): boolean {
   const { record, spec } = context;
   if (record.primary === null || record.standbySite !== true) return false;
   const leader = context.member(record.primary);
-  const report = context.report(leader.name);
+  const report = context.known(leader.name);
   const heard = Object.keys(record.members).some(
     (name) => context.report(name)?.streamingFrom === `${leader.address}:${leader.port}`,
   );

@@ -3,6 +3,7 @@ import type { Restore, RestoreAction } from '../../model/restore.ts';
 import { purposeOf } from '../../model/upgrade.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { isMember, type Context } from './context.ts';
+import { refuseUnknown } from './news.ts';
 
 export type Wanted = Pick<Restore, 'member' | 'source' | 'timeline'>;
 
@@ -26,6 +27,7 @@ export function wantedUpgrade(
   )
     throw busy(group, `its ${running} is in progress`);
   if (operation !== null) throw busy(group, `a ${operation.kind} is in progress`);
+  refuseUnknown(context, primary);
   const report = primary === null ? null : context.report(primary);
   if (primary === null || report?.ready !== true) throw busy(group, 'it has no running primary');
   const major = engine?.version ?? Number.parseInt(report.release?.runs ?? '', 10);

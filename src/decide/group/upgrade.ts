@@ -8,6 +8,7 @@ import type { DatabaseSystem } from '../../model/upgrade.ts';
 import { same } from '../../system/same.ts';
 import { archiveSuccessor } from './archive.ts';
 import { covers, type Context } from './context.ts';
+import { noNews } from './news.ts';
 import { newestTimeline } from './timelines.ts';
 import { followersAtSwitch } from './upgrade-followers.ts';
 
@@ -43,7 +44,7 @@ export function mayStop(context: Context, { id, member }: Restore): boolean | st
     (name) => name !== member && context.report(name)?.streamingFrom == null,
   );
   if (context.heldFor(`voters:${id}`, absent !== undefined) > VOTERS_MS)
-    return `${absent} does not stream`;
+    return noNews(context, absent ?? null) ?? `${absent} does not stream`;
   if (context.heldFor(`checkpoint:${id}`, true) > READY_MS)
     return `${member} does not complete a checkpoint`;
   return absent === undefined && context.report(member)?.reached === 'checkpoint';

@@ -178,7 +178,7 @@ describe('a user', () => {
     ['does not answer', null, /does not answer/],
     ['does not know the present epoch yet', answer({ epoch: 0 }), /not a standby site/],
     ['is not a standby', answer({ role: 'primary', epoch: 0 }), /not a standby site/],
-    ['has a group that does not stream', answer({}, { streaming: false }), /does not stream/],
+    ['has a group that does not stream', answer({}, { streaming: false }), /not known to stream/],
     ['lacks a group', { ...answer({}), groups: {} }, /has no group main/],
   ])('cannot switch over if the other site %s', (_why, of, message) => {
     expect(() => switchover(ask(site('primary'), of), 'shop-b')).toThrow(message);
@@ -186,7 +186,7 @@ describe('a user', () => {
 
   test.each([
     ['is far ahead of the other site', facts('ready', '0/4000000'), /lags by 64 MB/],
-    ['has no primary', facts('unknown'), /no running primary/],
+    ['has no primary', facts('unknown'), /not known to have a running primary/],
   ])('cannot switch over if a group %s', (_why, group, message) => {
     expect(() => switchover(ask(site('primary'), answer({}), group), 'shop-b')).toThrow(message);
   });

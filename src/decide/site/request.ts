@@ -101,10 +101,13 @@ function refuseUnready({ own, answer, groups }: Ask): void {
       throw new PgorbitError('state-conflict', `group ${name} is busy: ${facts.busy}`, {
         hint: 'Try again when that is done.',
       });
-    if (facts.state !== 'ready') refuse(`group ${name} has no running primary on this site`);
+    if (facts.state !== 'ready')
+      refuse(`group ${name} is not known to have a running primary on this site`);
     if (there === undefined) refuse(`${cluster} cannot take over: it has no group ${name}`);
     if (there?.streaming !== true)
-      refuse(`${cluster} cannot take over: its group ${name} does not stream from this site`);
+      refuse(
+        `${cluster} cannot take over: its group ${name} is not known to stream from this site`,
+      );
     if (lag(facts.position, there?.position ?? null) > LAG)
       refuse(
         `${cluster} cannot take over yet: its group ${name} lags by ${Math.round(lag(facts.position, there?.position ?? null) / 1024 / 1024)} MB of WAL`,
@@ -152,7 +155,7 @@ export function promoteSite(
   if (none !== undefined)
     throw new PgorbitError(
       'unsafe',
-      `cannot promote this site: group ${none[0]} has no running copy of the data`,
+      `cannot promote this site: group ${none[0]} has no running copy of the data that reports`,
       { hint: '`pgorbit status` shows the cause.' },
     );
   const epoch = nextEpoch(own.side, own.epoch, options.peerEpoch, own.handOver?.epoch ?? 0);

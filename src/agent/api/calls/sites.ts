@@ -127,6 +127,7 @@ export const handOver = call({
   answer: z.object({ to: name }),
 }).handledBy(async (agent, { to }, context) => {
   requirePeer(agent, context);
+  await agent.decider.awaitNews();
   const { revision, document } = present(agent);
   const ask = agent.keeper.ask(document);
   const wanted = to ?? otherSite(ask);
@@ -169,6 +170,7 @@ export const promote = call({
   }),
   answer: z.object({ epoch: z.int(), points: z.record(name, recoveryPoint) }),
 }).handledBy(async (agent, { force }, context) => {
+  await agent.decider.awaitNews();
   const { revision, document } = present(agent);
   const peer = await peerNow(agent, document, context.signal);
   // A site that still sends WAL is running, even if none of its agents answers.

@@ -128,6 +128,7 @@ export class Scene {
   cascades: Record<string, string> = {};
   /** The last reports of members that have become silent. */
   #quiet: Record<string, Seen> = {};
+  #ledSince = 0;
 
   constructor(names: string[] = ['n1', 'n2', 'n3']) {
     this.spec = specOf(names);
@@ -175,12 +176,19 @@ export class Scene {
       seen,
       now: this.now,
       timers: this.timers,
-      leaderFor: 100_000,
+      leaderFor: this.now - this.#ledSince,
       addresses: { h1: '127.0.0.1' },
       exclusiveShare: this.shares,
       archive: this.archive,
       site: this.site,
     };
+  }
+
+  /** Another agent begins to lead, which has only the present reports. */
+  lead(): void {
+    this.#ledSince = this.now;
+    this.#quiet = {};
+    this.timers = {};
   }
 
   context(): Context {
