@@ -69,8 +69,15 @@ function owedTo(world: World): string | null {
       timelineOf(b) - timelineOf(a) || b.length - a.length,
   );
   if (best === undefined) return null;
+  // A primary needs no lease until a first replica has joined, so nobody may replace it before.
+  const writer = (record.promotion ?? record).primary;
+  const hasRival = Object.values(record.members).some(
+    ({ name, role, goal, joined, former }) =>
+      name !== writer && role !== 'logger' && goal.kind !== 'remove' && (joined || former),
+  );
   const canBePromoted = ({ member, data: { wal } }: Survivor): boolean =>
     member.role === 'replica' &&
+    (hasRival || member.name === writer) &&
     world.spec.members[member.name]?.promote !== false &&
     isPrefix(wal, best.data.wal) &&
     wal.length >= best.data.oldest;

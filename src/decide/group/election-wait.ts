@@ -9,23 +9,30 @@ import type { MemberReport } from '../../model/report.ts';
 type Reports = (member: string) => MemberReport | null;
 
 /** Why the member has no usable data, as far as that is known. */
-function lackOfData(member: MemberRecord, report: MemberReport | null): string | null {
+function lackOfData(
+  record: GroupRecord,
+  member: MemberRecord,
+  report: MemberReport | null,
+): string | null {
   const { name, joined, incarnation } = member;
   if (report === null) return `${name} does not answer`;
   if (report.empty)
     return `${name} has ${joined ? 'lost its data' : 'no complete data, since its repair needs a primary'}`;
-  if (isRecallable(member, report)) return null;
+  if (isRecallable(record, member, report)) return null;
   if (report.incarnation > 0 && report.incarnation !== incarnation)
     return `${name} has outdated data, and new ones need a primary`;
-  if (hasUntriedData(member, report)) return `the new data of ${name} are not consistent yet`;
+  if (hasUntriedData(member, report))
+    return report.ready
+      ? `${name} has not streamed with its new data yet`
+      : `the new data of ${name} are not consistent yet`;
   return report.error === null ? null : `${name} fails (${report.error.message})`;
 }
 
 /** Why no replica takes over from a primary that is lost: one clause for each. */
-export const whyNoSuccessor = ({ members, primary }: GroupRecord, reportOf: Reports): string[] =>
-  Object.values(members)
-    .filter(({ name, role }) => name !== primary && role === 'replica')
-    .flatMap((member) => lackOfData(member, reportOf(member.name)) ?? []);
+export const whyNoSuccessor = (record: GroupRecord, reportOf: Reports): string[] =>
+  Object.values(record.members)
+    .filter(({ name, role }) => name !== record.primary && role === 'replica')
+    .flatMap((member) => lackOfData(record, member, reportOf(member.name)) ?? []);
 
 /** What the election of a group with voters still needs. */
 export function electionWait(record: GroupRecord, reportOf: Reports): string {
@@ -43,7 +50,7 @@ export function electionWait(record: GroupRecord, reportOf: Reports): string {
       .filter((name) => !promised.includes(name))
       .map(
         (name) =>
-          lackOfData(members[name]!, reportOf(name)) ??
+          lackOfData(record, members[name]!, reportOf(name)) ??
           (reportOf(name)?.promised?.astray
             ? `${name} was promoted by hand`
             : `${name} has not promised yet`),

@@ -7,7 +7,7 @@ import { covers, positionOf, type Context } from './context.ts';
 import { HICCUP_MS } from './news.ts';
 import { followerName, startNewIncarnation } from './proof.ts';
 import { synchronousNames } from './quorum.ts';
-import { hasUntriedData } from './recall.ts';
+import { triesData } from './recall.ts';
 import { restoreGoal } from './restore-goals.ts';
 import { baseOf, upstreamOf } from './source.ts';
 import { hasSeveralDisks } from './witnesses.ts';
@@ -75,14 +75,7 @@ function goalOf(context: Context, member: MemberRecord): Goal {
   // The candidate needs this member's WAL.
   if (record.promotion?.phase === 'promise' && record.promotion.source === member.name)
     return { kind: 'promise', serves: true };
-  // New data count in an election once their server answers.
-  if (
-    record.promotion?.phase === 'promise' &&
-    member.role === 'replica' &&
-    record.voters.length > 0
-  )
-    if (hasUntriedData(member, context.input.seen[member.name]?.report ?? null))
-      return { kind: 'promise', serves: true };
+  if (triesData(context, member)) return { kind: 'promise', serves: true };
   // The group does not exist yet: its first member creates it.
   if (record.systemIdentifier === null)
     return { kind: context.input.site?.role === 'standby' ? 'stop' : 'create' };

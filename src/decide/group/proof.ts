@@ -17,6 +17,7 @@ import { forgetDamage } from './damage.ts';
 import { NO_TERM } from './quorum.ts';
 import { awaitsReplica } from './upgrade-followers.ts';
 import type { MemberRecord, WalPosition } from '../../model/record.ts';
+import { traitsOf } from '../../model/storage.ts';
 
 const isProven = ({ record }: Context, member: MemberRecord): boolean =>
   member.provenIn === record.term;
@@ -54,7 +55,7 @@ export function startRepair(context: Context, name: string, how: Repair = {}): v
   const { incarnation, joined } = context.member(name);
   startNewIncarnation(context, name, how);
   const forked = context.member(name).reinitMethod === 'rewind';
-  if (joined && context.record.voters.length > 0)
+  if (joined && !traitsOf(context.spec).readsLeftWal)
     context.changeMember(name, {
       former: { incarnation, replacedBy: incarnation + 1, ...(forked && { forked }) },
     });

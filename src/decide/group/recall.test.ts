@@ -107,6 +107,20 @@ describe('a member whose repair has begun', () => {
     );
   });
 
+  it.each([
+    [true, 'n2'],
+    [false, undefined],
+  ])('replaces an asynchronous primary only if that holds a lease: %s', (hasJoined, candidate) => {
+    const scene = new Scene(['n1', 'n2']);
+    Object.assign(scene.spec, { storage: 'local', volume: null, commit: 'async' });
+    const former = hasJoined ? { former: { incarnation: 1, replacedBy: 2 } } : {};
+    Object.assign(scene.member('n2'), { incarnation: 2, joined: false, ...former });
+    scene.quiet('n1').report('n2', { incarnation: 2, streamingFrom: null }).decide(ABSENT_MS);
+    scene.wait(5_000);
+    const { promotion } = promise(scene, 'n2', 1, '0/100').decide();
+    expect(promotion?.phase === 'promote' ? promotion.candidate : undefined).toBe(candidate);
+  });
+
   it('is started, and counts once its new data are consistent', () => {
     const scene = vote(secondFailure({ incarnation: 2 }), [2, '0/210'], [2, '0/220']);
     expect(scene.member('n1').goal).toEqual({ kind: 'promise', serves: true });

@@ -12,9 +12,10 @@ import { candidates, isMember, mayBePromoted, type Context } from './context.ts'
 import { finish } from './finish.ts';
 import { NO_TERM } from './quorum.ts';
 import { startRepair } from './proof.ts';
-import { hasSeveralDisks, voterSets } from './witnesses.ts';
-import type { MemberRecord, Promotion } from '../../model/record.ts';
+import { hasSeveralDisks } from './witnesses.ts';
+import type { GroupRecord, MemberRecord, Promotion } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
+import { traitsOf } from '../../model/storage.ts';
 
 /** How long an election tries to do without data that await their repair. */
 const RECALL_AFTER_MS = 2_000;
@@ -23,14 +24,45 @@ const REPLICA_MS = 5_000;
 
 /** Whether the member still has the data that it is to give up, and these may vote. */
 export const isRecallable = (
-  { joined, former, incarnation }: MemberRecord,
+  { voters, voterChange }: GroupRecord,
+  { name, joined, former, incarnation }: MemberRecord,
   report: MemberReport | null,
 ): boolean =>
-  !joined && former?.replacedBy === incarnation && former.incarnation === report?.incarnation;
+  !joined &&
+  former?.replacedBy === incarnation &&
+  former.incarnation === report?.incarnation &&
+  [...voters, ...(voterChange?.to ?? [])].includes(name);
+
+/**
+ * Whether the old primary's agent knows that it needs the lease (lease.ts). It does if another
+ * member with data has joined, or had before its repair.
+ */
+function isGuarded({ record: { members, primary, promotion } }: Context): boolean {
+  return Object.values(members).some(
+    ({ name, role, goal, joined, former, incarnation }) =>
+      name !== (promotion ?? { primary }).primary &&
+      role !== 'logger' &&
+      goal.kind !== 'remove' &&
+      (joined || former?.replacedBy === incarnation),
+  );
+}
 
 /** Whether the member has new data, but has not been seen to stream with them. */
 export const hasUntriedData = (member: MemberRecord, report: MemberReport | null): boolean =>
   !member.joined && member.incarnation === report?.incarnation;
+
+/** Whether an election could end without the primary. */
+const mayElectOthers = (context: Context): boolean =>
+  context.spec.commit === 'async' && context.record.voters.length === 0
+    ? !traitsOf(context.spec).readsLeftWal
+    : hasSeveralDisks(context);
+
+/** Whether the member has to start during the election, so that its new data can count. */
+export const triesData = (context: Context, member: MemberRecord): boolean =>
+  context.record.promotion?.phase === 'promise' &&
+  member.role === 'replica' &&
+  mayElectOthers(context) &&
+  hasUntriedData(member, context.input.seen[member.name]?.report ?? null);
 
 /**
  * The likely successor of a primary that is lost; undefined if a failover has no prospect. An
@@ -38,7 +70,7 @@ export const hasUntriedData = (member: MemberRecord, report: MemberReport | null
  */
 export function successor(context: Context): string | undefined {
   const [running] = candidates(context);
-  if (running !== undefined || !hasSeveralDisks(context)) return running;
+  if (running !== undefined || !mayElectOthers(context) || !isGuarded(context)) return running;
   const { members, primary, term, voters } = context.record;
   const found = Object.values(members).find((member) => {
     const { name, role, incarnation } = member;
@@ -50,7 +82,7 @@ export function successor(context: Context): string | undefined {
       mayBePromoted(context, name) &&
       report !== null &&
       (report.pid === null || report.ready) &&
-      (report.incarnation === incarnation || isRecallable(member, report))
+      (report.incarnation === incarnation || isRecallable(context.record, member, report))
     );
   });
   const waited = context.heldFor(`successor:${term}`, found !== undefined);
@@ -62,13 +94,11 @@ export function recall(context: Context): boolean {
   const { promotion, term, members } = context.record;
   if (promotion?.phase !== 'promise') return false;
   const isDue = context.heldFor(`recall:${term}`, true) >= RECALL_AFTER_MS;
-  const voters = new Set(voterSets(context).flat());
   // Under the goal `promise` of this term, an agent has ended any repair, and begins none.
   const found = Object.values(members).filter((member) => {
     const report = context.report(member.name);
     return (
-      voters.has(member.name) &&
-      isRecallable(member, report) &&
+      isRecallable(context.record, member, report) &&
       report?.goalTerm === term &&
       report.pid === null
     );
@@ -117,6 +147,7 @@ export function joinsByPromise(context: Context, member: MemberRecord): boolean 
     report?.promised?.term === term &&
     report.promised.lsn !== '0/0' &&
     report.ready &&
+    isGuarded(context) &&
     Object.values(members).every(({ damaged }) => damaged === undefined)
   );
 }

@@ -5,7 +5,7 @@
  */
 import { candidates, isStopped, problemOf, type Context } from './context.ts';
 import { finish } from './finish.ts';
-import { awaitsNews } from './news.ts';
+import { noNews } from './news.ts';
 import { HEARD_MS, startPromotion } from './promotion.ts';
 import { acknowledgementsOf } from './quorum.ts';
 import { awaitsFirstReplica } from './upgrade-followers.ts';
@@ -131,9 +131,15 @@ function successorOf(
   const name = candidates(context).find(
     (one) => isSound(one) && voterSets(context).every((voters) => couldCommit(one, voters)),
   );
-  return name === undefined
-    ? { why: 'no replica could take over and reach enough voters' }
-    : { name };
+  if (name !== undefined) return { name };
+  const others = Object.keys(context.record.members).filter((other) => other !== primary);
+  const unknown = noNews(context, ...others);
+  return {
+    why:
+      unknown === null
+        ? 'no replica could take over and reach enough voters'
+        : `no replica is known to be able to take over and reach enough voters, and ${unknown}`,
+  };
 }
 
 function patienceOf({ spec, record }: Context): number {
@@ -167,8 +173,6 @@ export function primaryHung(context: Context): boolean {
     tellOnce('commits-stalled', `the primary ${primary} does not work: ${what}`);
   if (hang.forMs < stallTimeoutOf(context.spec) + context.spec.electionDelayMs) return false;
   const next = automaticSuccessorOf(context, primary, hang.cause);
-  const others = Object.keys(context.record.members).filter((name) => name !== primary);
-  if ('why' in next && awaitsNews(context, ...others)) return false;
   if ('why' in next || hang.forMs < patienceOf(context)) {
     const why =
       'why' in next
