@@ -25,6 +25,8 @@ type Effects =
   | 'killPostgres'
   | 'activityOf'
   | 'blockedChildOf'
+  | 'serverChildren'
+  | 'resumeProcess'
   | 'openCgroup'
   | 'removeCgroup'
   | 'fence'
@@ -125,6 +127,8 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
     },
     blockedChildOf: (pid) =>
       disks.servers.some((one) => one.pid === pid && one.waitsForDisk) ? -pid : null,
+    serverChildren: () => [],
+    resumeProcess: () => undefined,
     async openCgroup(name) {
       await pause();
       disks.cgroups.add(name);

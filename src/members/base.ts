@@ -90,6 +90,8 @@ export interface Orders {
    * it may accept writes.
    */
   leaves?: true;
+  /** Present during a switchover: the member that takes over. */
+  successor?: string;
   /** Present while the whole cluster is stopped. */
   isClusterStopped?: true;
   /** Present while the group is paused. */

@@ -6,6 +6,7 @@
 import { mkdir, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { noteAbandonment } from '../backup/restore/straighten.ts';
+import { serverChildren } from '../engine/children.ts';
 import { openDataDirectory } from '../engine/data-directory.ts';
 import { fence, type FenceResult } from '../engine/fence.ts';
 import {
@@ -27,7 +28,7 @@ import { ifMissing, PgorbitError } from '../system/errors.ts';
 import { readTail, removeTree } from '../system/files.ts';
 import { knock } from '../system/knock.ts';
 import type { OsUser } from '../system/os-user.ts';
-import { identify } from '../system/proc.ts';
+import { identify, sendSignal } from '../system/proc.ts';
 import { reach } from '../system/reach.ts';
 import { makeSocketFolder } from '../system/socket-folder.ts';
 import { disownClone } from '../volume/data-folder.ts';
@@ -160,6 +161,8 @@ export const MACHINE = {
   killPostgres,
   activityOf,
   blockedChildOf,
+  serverChildren,
+  resumeProcess: (pid: number): void => void sendSignal(pid, 'SIGCONT'),
   openCgroup,
   async removeCgroup(name: string): Promise<void> {
     await (await findCgroup(name))?.remove();

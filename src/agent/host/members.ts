@@ -333,6 +333,7 @@ export class HostMembers {
       ...(commitsAwaitReplica(record) && { awaitsReplica: true }),
       ...(record.restore &&
         purposeOf(record.restore.source) === 'rollback' && { isRollingBack: true }),
+      ...(record.operation?.kind === 'switchover' && { successor: record.operation.to }),
       ...(stopped && { isClusterStopped: true }),
       spec: group,
       systemIdentifier: record.systemIdentifier,

@@ -38,6 +38,7 @@ import type {
   Promotion,
   WalPosition,
 } from '../../model/record.ts';
+import { awaitsOldPrimary, isHandOver, oldPrimaryServes } from './hand-over.ts';
 import { stallTimeoutOf } from '../../model/stall.ts';
 
 /**
@@ -217,6 +218,10 @@ export function elect(context: Context): boolean {
   const absentees = promotion.restart === true ? unjoinedAbsentees(context) : [];
   if (awaitsNews(context, ...absentees.map(({ name }) => name))) return false;
   if (resume(context, promotion, promised)) return true;
+  if (awaitsOldPrimary(context, promotion)) return false;
+  const old = promised.find(({ member }) => member.name === promotion.primary);
+  if (old && isHandOver(context, promotion) && set.every((one) => byWal(old, one) < 0))
+    set.push(old);
   const stopped = ({ member }: PromisedMember): number => Number(isStopped(context, member.name));
   const [best] = set.toSorted(
     (a, b) =>
@@ -233,7 +238,11 @@ export function elect(context: Context): boolean {
   const serves = context.report(best.member.name)?.ready === true && !stopped(best);
   const able = ableAmong(context, set);
   const candidate =
-    serves || !isPromotable(context, best.member) ? choose(context, promotion, able) : best;
+    serves ||
+    !isPromotable(context, best.member) ||
+    oldPrimaryServes(context, promotion, best.member.name)
+      ? choose(context, promotion, able)
+      : best;
   if (candidate === undefined) return false;
   const behind = comparePositions(candidate.has, best.has) < 0;
   if (behind && !serves) return askToServe(context, promotion, best);
@@ -311,7 +320,7 @@ function askToServe(context: Context, promotion: Promotion, { member }: Promised
     level: stoppedSince === undefined ? 'info' : 'error',
     kind: 'wal-needed',
     member: name,
-    message: `${name} has the most WAL, but ${stoppedSince === undefined ? 'may not be promoted; starting it, so that the new primary can stream from it' : `is stopped on request; the election waits for \`pgorbit start ${name}\``}`,
+    message: `${name} has the most WAL, but ${stoppedSince === undefined ? 'is not to be promoted; starting it, so that the new primary can stream from it' : `is stopped on request; the election waits for \`pgorbit start ${name}\``}`,
   });
   return true;
 }

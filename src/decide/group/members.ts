@@ -262,11 +262,12 @@ export function reinitialize(context: Context): boolean {
     const followsOtherSite = member.goal.upstream.site !== undefined;
     if (followsOtherSite && context.input.site?.upstream?.writable !== true) continue;
     // New data would not help if the upstream is at fault, as when it has no free WAL sender or
-    // slot.
+    // slot, or is shutting down.
     const upstream = followedBy(member.goal);
     const refused =
       upstream !== null &&
       (context.report(upstream)?.error != null ||
+        context.report(upstream)?.state === 'stopping' ||
         problemOf(context, upstream, REPLICAS_REFUSED) !== undefined);
     const newDataMayHelp = !refused && (report.error === null || mayBeTheData(report.error));
     const patience =

@@ -23,7 +23,7 @@ import { arePromisesAFence, voterSets } from './witnesses.ts';
 
 /** How long the preparing agent may be silent, and prepared data wait for the user's command. */
 export const PATIENCE_MS = 60_000;
-/** How long the writers may take to stop. An agent kills a server after 60 s. */
+/** How long the writers may take to stop. An agent kills a server that makes no progress. */
 const STOP_MS = 120_000;
 /** How long the archive gets for the last WAL, in addition to its own interval. */
 const ARCHIVE_MS = 10_000;

@@ -486,6 +486,10 @@ const TESTS: Record<string, () => void> = {
       'the time without a connection does not count',
     ).toBe(1);
     expect(apart.decide(2_000).members['n2']?.incarnation).toBe(2);
+    const ending = new Scene()
+      .report('n2', { streamingFrom: null })
+      .report('n1', { state: 'stopping' });
+    expect(ending.wait(60_000).members['n2']?.incarnation, 'the primary shuts down').toBe(1);
     const full = new Scene().report('n2', { streamingFrom: null });
     const problem = { level: 'warning' as const, message: 'x', hint: 'y', since: '' };
     full.report('n1', { problems: [{ ...problem, code: 'replicas-refused' }] });

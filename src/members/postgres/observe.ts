@@ -39,6 +39,8 @@ export interface Observation {
   logicalSlots: LogicalSlot[];
   /** The process IDs of the WAL senders of logical slots. */
   consumers: number[];
+  /** The application_name of each WAL sender, by its process ID. */
+  senders?: Record<number, string>;
   /** When the server last loaded its configuration files. Each reload changes this value. */
   loadedAt: string;
   /** When the server started, and when the last replayed transaction committed, in ISO 8601. */
@@ -106,6 +108,7 @@ select r.recovery as "inRecovery",
      from pg_replication_slots s where slot_type = 'logical' and wal_status is distinct from 'lost'
        and case when r.recovery then coalesce((to_jsonb(s) ->> 'synced')::bool, false) else not temporary end) as "logicalSlots",
   array(select active_pid from pg_replication_slots where slot_type = 'logical' and active_pid is not null) as consumers,
+  (select coalesce(json_object_agg(pid, application_name), '{}') from pg_stat_replication) as senders,
   pg_conf_load_time()::text as "loadedAt",
   json_build_object('startedAt', pg_postmaster_start_time(), 'replayedAt', case when r.recovery then pg_last_xact_replay_timestamp() end) as times,
   case when r.recovery then pg_get_wal_replay_pause_state() <> 'not paused' else false end as "replayPaused",

@@ -1,14 +1,17 @@
 /** Shuts a member's server down. */
+import type { ServerChild } from '../../../engine/children.ts';
+import type { Postmaster } from '../../../engine/postmaster.ts';
+import { mayKeepWriting } from '../may-write.ts';
 import type { Member } from '../member.ts';
+import { isSuspended, ShutdownWatch, STANDSTILL_MS, STUCK_MS } from '../shutdown-watch.ts';
 import { awaitClients } from './drain.ts';
 
 /** How long a shutdown waits for logical consumers. Their slots preserve their positions. */
 const CONSUMERS_MS = 3_000;
-/**
- * If a fast shutdown takes longer than this, an immediate shutdown follows. The next start then
- * needs crash recovery.
- */
-const FAST_STOP_MS = 60_000;
+/** How often a shutdown that takes long is judged. */
+const LOOK_MS = 250;
+/** How many processes an event names. */
+const NAMED = 5;
 /** A postmaster that hangs does not pass an immediate shutdown on, so its processes are killed. */
 const KILL_AFTER_MS = 1_000;
 
@@ -27,7 +30,7 @@ export async function stopServer(
   if (postmaster === null) return true;
   if (member.suspension.isOn) {
     member.suspension.end('it is suspended, and must not run again to shut down');
-    return environment.machine.stopPostgres(postmaster, 'immediate', FAST_STOP_MS, signal);
+    return environment.machine.stopPostgres(postmaster, 'immediate', STANDSTILL_MS, signal);
   }
   // A former primary whose postmaster is suspended would go on writing.
   const isFormer = member.orders.goal.kind === 'follow' && member.observation?.inRecovery !== true;
@@ -54,29 +57,104 @@ export async function stopServer(
   };
   if (mode === 'fast') await awaitClients(member, () => within(0, 'smart'), signal);
   await member.connections.close();
-  if (mode === 'immediate') return within(FAST_STOP_MS);
+  if (mode === 'immediate') return within(STANDSTILL_MS);
   if (mode === 'smart') return within(500);
-  return stopFast(member, within, signal);
+  return stopFast(member, postmaster, within, signal);
 }
 
 /**
- * A fast shutdown with time limits, so that it completes even if the server is blocked.
+ * A fast shutdown that completes even if some of the server's processes are blocked.
  * @param within signals the server, and returns whether it has stopped after `ms`
  */
 async function stopFast(
   member: Member,
+  postmaster: Postmaster,
   within: (ms: number, mode?: 'immediate') => Promise<boolean>,
   signal?: AbortSignal,
 ): Promise<boolean> {
+  const { machine, log } = member.environment;
+  const { consumers = [], senders = {} } = member.observation ?? {};
   // PostgreSQL waits until logical consumers have confirmed everything, which some never do.
-  const consumers = member.observation?.consumers ?? [];
   if (consumers.length > 0 && !(await within(CONSUMERS_MS))) await member.data.terminate(consumers);
-  if (await within(FAST_STOP_MS)) return true;
-  if (signal?.aborted) return false;
+  const watch = new ShutdownWatch();
+  const control = controlStateOf(member);
+  const isAwaited = (pid: number): boolean => needsAllWal(member, senders[pid], signal);
+  let hasResumed = false;
+  while (!(await within(LOOK_MS))) {
+    if (signal?.aborted) return false;
+    const { pid } = postmaster.id;
+    const children = machine.serverChildren(pid);
+    const verdict = watch.judge({
+      now: member.now(),
+      children,
+      isPostmasterSuspended: machine.activityOf(pid)?.state === 'stopped',
+      control: children.length > 0 ? control() : null,
+      isAwaited,
+    });
+    if (verdict.do === 'wait') continue;
+    if (verdict.do === 'terminate') {
+      log.info({ pids: verdict.pids }, 'terminating processes that hold the shutdown up');
+      await member.data.terminate(verdict.pids);
+    } else if (verdict.do === 'give-up') {
+      member.tell({
+        level: 'warning',
+        kind: 'stop-immediate',
+        message: `${member.place.member} is stopped at once, because ${verdict.why}`,
+      });
+      return within(STANDSTILL_MS, 'immediate');
+    } else {
+      // A suspended process exits as soon as it runs again, which keeps the shutdown clean.
+      const resumes: boolean =
+        !hasResumed && mayKeepWriting(member) && verdict.stuck.every(isSuspended);
+      // PostgreSQL treats the death of one process as a crash, so all are killed together.
+      if (resumes) for (const one of verdict.stuck) machine.resumeProcess(one.pid);
+      else machine.killPostgres(postmaster);
+      tellStuck(member, verdict.stuck, resumes);
+      if (!resumes) return within(STANDSTILL_MS, 'immediate');
+      hasResumed = true;
+      watch.restart();
+    }
+  }
+  return true;
+}
+
+/**
+ * A switchover needs only its successor, and a primary that restarts sends the rest afterwards.
+ * @param follower the application_name of a WAL sender, such as `n2@3`
+ * @param signal absent if the server stops together with its agent
+ */
+function needsAllWal({ orders }: Member, follower = '', signal?: AbortSignal): boolean {
+  if (signal === undefined) return true;
+  if (orders.successor === undefined) return orders.goal.kind !== 'primary';
+  return follower === '' || follower.startsWith(`${orders.successor}@`);
+}
+
+/** Returns the state that was read last, and reads it again. A hung disk must not stop the caller. */
+function controlStateOf(member: Member): () => string | null {
+  let state: string | null = null;
+  let isReading = false;
+  const read = async (): Promise<void> => {
+    isReading = true;
+    const look = await member.data.look(member.configurator.expected).catch(() => null);
+    state = look !== null && 'state' in look.control ? look.control.state : null;
+    isReading = false;
+  };
+  return () => {
+    if (isReading) return null;
+    void read();
+    return state;
+  };
+}
+
+function tellStuck(member: Member, stuck: readonly ServerChild[], isResumed: boolean): void {
+  const named = stuck.slice(0, NAMED).map(({ pid, title }) => `process ${pid} (${title})`);
+  const more = stuck.length > NAMED ? ` and ${stuck.length - NAMED} more` : '';
+  const how = isResumed
+    ? 'it was suspended, and is resumed so that it exits'
+    : 'all processes of the server are killed';
   member.tell({
     level: 'warning',
-    kind: 'stop-immediate',
-    message: `${member.place.member} did not stop within ${FAST_STOP_MS / 1000} s: it is stopped without a checkpoint`,
+    kind: 'backend-ended',
+    message: `the shutdown of ${member.place.member} has waited ${STUCK_MS / 1000} s for ${named.join(', ')}${more}: ${how}`,
   });
-  return within(FAST_STOP_MS, 'immediate');
 }

@@ -17,6 +17,7 @@ export const CHINESE_TITLES: Readonly<Record<string, string>> = {
   'archive-off': '已停止归档',
   'archive-streaming': 'WAL 归档正常',
   attached: '数据已就绪并追上',
+  'backend-ended': '已结束阻碍停机的进程',
   'backup-done': '备份完成',
   'backup-failed': '备份任务失败',
   'backup-overdue': '备份逾期',
