@@ -11,7 +11,7 @@ import { startWatch } from './clients/watch.ts';
 import type { ChaosCluster } from './cluster.ts';
 import { removeTemporaryMember } from './faults/commands.ts';
 import { injectFaults } from './faults/inject.ts';
-import { describeFault, drawPlan, planOf, type FaultKind } from './faults/plan.ts';
+import { describeFault, drawPlan, isCalm, planOf, type FaultKind } from './faults/plan.ts';
 import { falseHealth } from './health.ts';
 import { longestGap } from './history.ts';
 import { Monitor } from './monitor.ts';
@@ -93,6 +93,7 @@ export async function runRound(
   try {
     const monitor = new Monitor(cluster, await cluster.waitHealthy(HEALTHY_MS), note);
     evidence.monitor = monitor;
+    const before = processesIn(monitor.status);
     const { remote, local, routers } = await cluster.places();
     const firstLsn = await makeTables(primaryOf(monitor.status, remote));
     const watched = emptyHistory();
@@ -136,9 +137,12 @@ export async function runRound(
     const acks = histories.flatMap((history) => history.acks);
     result.gapMs = longestGap(acks, from, to);
     result.transfers = histories.reduce((sum, history) => sum + history.transfers, 0);
-    const primary = primaryOf(await cluster.waitHealthy(HEALTHY_MS), remote);
+    const last = await cluster.waitHealthy(HEALTHY_MS);
+    const primary = primaryOf(last, remote);
     const ending = { cluster, primary, places: remote, histories, from: firstLsn };
     Object.assign(result, await verify(ending));
+    if (isCalm(plan) && processesIn(last) !== before)
+      result.failures.push(`hiccups have turned ${before} into ${processesIn(last)}`);
   } catch (error) {
     result.failures.push((error as Error).message);
     note(`the round ends: ${(error as Error).stack}`);
@@ -152,6 +156,9 @@ export async function runRound(
   result.failures.push(...falseHealth(claims, probes));
   return result;
 }
+
+const processesIn = ({ groups: [group] }: StatusDocument): string =>
+  `term ${group?.term} (${group?.members.map(({ name, pid }) => `${name}: ${pid}`).join(', ')})`;
 
 function primaryOf(status: StatusDocument, places: readonly Place[]): Place {
   const found = places.find(({ name }) => name === status.groups[0]?.primary);

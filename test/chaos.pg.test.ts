@@ -19,11 +19,14 @@ interface Answer {
 }
 
 const ROUNDS = [
+  ['short-blackout'],
   ['stop-postmaster', 'revert-all-off'],
   ['freeze-disk', 'power-cut-two', 'wipe'],
   ['block-port', 'isolate', 'power-cut'],
   ['revert-disk', 'power-cut-all'],
-].slice(0, EVERYTHING ? 4 : 2);
+  ['lossy-link', 'short-cut-pair', 'short-pause-agent', 'short-pause-host'],
+  ['second-failure'],
+].slice(0, EVERYTHING ? Infinity : 3);
 
 const NETWORK_ROUNDS = [
   ['isolate-but-nbd', 'power-cut-storage'],

@@ -11,5 +11,5 @@ test('a result is shown next to its goal', () => {
     goal: 0.35,
     met: true,
   });
-  expect(goalRow('host lost', [4.1])).toMatchObject({ met: false });
+  expect(goalRow('host lost', [6.6])).toMatchObject({ met: false });
 });

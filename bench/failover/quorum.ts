@@ -96,12 +96,35 @@ export async function quorum(context: BenchContext): Promise<BenchResult> {
   };
 }
 
-async function bringUp(): Promise<{ cluster: TestCluster; ms: number }> {
+/** Lost hosts with `election_timeout: 2s`. */
+export async function impatient(context: BenchContext): Promise<BenchResult> {
+  const steps = ['host lost', 'host of the leading agent lost'] as const;
+  const rows: Row[] = [];
+  if (context.quick) return { rows, ratios: {} };
+  const { cluster } = await bringUp('2s');
+  try {
+    const bench = new QuorumBench(context, cluster, await targetsIn(cluster));
+    await sleep(SETTLED_MS);
+    for (let round = 1; round <= Number(context.only.rounds ?? 5); round += 1)
+      for (const step of steps)
+        rows.push({ ...(await bench.round(step, round)), group: 'election_timeout: 2s' });
+  } finally {
+    await cluster.destroy();
+  }
+  return { rows, ratios: {} };
+}
+
+async function bringUp(electionTimeout?: string): Promise<{ cluster: TestCluster; ms: number }> {
   const cluster = await TestCluster.open();
   const started = performance.now();
   try {
     await cluster.up(
-      quorumManifest({ cluster: 'bench', version: VERSION, firstPort: cluster.firstPort }),
+      quorumManifest({
+        cluster: 'bench',
+        version: VERSION,
+        firstPort: cluster.firstPort,
+        ...(electionTimeout && { electionTimeout }),
+      }),
     );
   } catch (error) {
     await cluster.destroy();

@@ -8,12 +8,13 @@ import { AGENT_PORT, FAR, NEAR, STORAGE } from '../topologies.ts';
 import { addTemporaryMember, command } from './commands.ts';
 import { aimedAt, choose, type FaultContext } from './context.ts';
 import { losesDisk, type Fault, type FaultKind } from './plan.ts';
-import { cutPower, revertDisk, wipe } from './power.ts';
+import { cutPower, revertDisk, secondFailure, wipe } from './power.ts';
 
 const BREATH_MS: readonly [number, number] = [150, 2_000];
 const NBD_PORTS: readonly [number, number] = [10_809, 10_999];
 /** The load writes about 20 Mbit/s of WAL, which crosses the network five times. */
 const SLOW_MBITS = [10, 20, 50];
+const LOST_PERCENT = [2, 10, 30];
 
 interface Scene extends FaultContext {
   fault: Fault;
@@ -81,6 +82,15 @@ const STARTS: Record<FaultKind, Start> = {
   'stop-exporter': (scene) => stop(storageOf(scene), exportersOf(scene)),
   'kill-nbd-client': ({ host, fault }) => kill(choose(host.nbdClients(), fault.pick[1])),
   'slow-network': ({ host, fault }) => host.slowDown(choose(SLOW_MBITS, fault.pick[1])),
+  'lossy-link': (scene) => {
+    const percent = choose(LOST_PERCENT, scene.fault.pick[1]);
+    return block(scene, ...bothWays([scene.host], rest(scene), { percent }));
+  },
+  'short-blackout': (scene) => STARTS.isolate(scene),
+  'short-cut-pair': (scene) => STARTS['cut-pair'](scene),
+  'short-pause-agent': (scene) => STARTS['freeze-agent'](scene),
+  'short-pause-host': (scene) => STARTS['freeze-host'](scene),
+  'second-failure': (scene) => secondFailure(scene, scene.host),
   switchover: (scene) => {
     const ended = command(scene, 'switchover');
     return () => ended;
@@ -151,7 +161,7 @@ const rest = ({ others, near, far }: Scene): Traffic['to'] => [...others, near, 
 const bothWays = (
   one: Traffic['from'],
   other: Traffic['to'],
-  ports: Pick<Traffic, 'port' | 'except'> = {},
+  ports: Pick<Traffic, 'port' | 'except' | 'percent'> = {},
 ): Traffic[] => [
   { from: one, to: other, ...ports },
   { from: other, to: one, ...ports },

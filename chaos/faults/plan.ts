@@ -42,6 +42,12 @@ export type FaultKind =
   | 'stop-exporter'
   | 'kill-nbd-client'
   | 'slow-network'
+  | 'lossy-link'
+  | 'short-blackout'
+  | 'short-cut-pair'
+  | 'short-pause-agent'
+  | 'short-pause-host'
+  | 'second-failure'
   | 'switchover'
   | 'add-and-remove';
 
@@ -69,6 +75,8 @@ interface Kind {
    * others are there when it returns. A round therefore has at most one such fault, which ends last.
    */
   losesDisk?: true;
+  /** Whether such faults, one after the other, must restart nothing and begin no term. */
+  isHiccup?: true;
 }
 
 const HOSTS: Kind['aims'] = [
@@ -84,6 +92,10 @@ const PRIMARY_MOSTLY: Kind['aims'] = [
 ];
 const machines = (topology: Topology): boolean => topology.storage !== 'shared';
 const network = (topology: Topology): boolean => topology.storage === 'network';
+
+const HICCUP: Kind = { weight: 2, aims: HOSTS, lasts: [1_000, 3_000], isHiccup: true };
+/** The time from the beginning of a hiccup to that of the next one, in a round of hiccups. */
+const HICCUP_EVERY_MS = 8_000;
 
 const KINDS: Record<FaultKind, Kind> = {
   'kill-postgres': { weight: 5, aims: PRIMARY_MOSTLY },
@@ -141,7 +153,18 @@ const KINDS: Record<FaultKind, Kind> = {
   'kill-exporter': { weight: 5, aims: PRIMARY_MOSTLY, needs: network },
   'stop-exporter': { weight: 5, aims: PRIMARY_MOSTLY, lasts: [1_000, 15_000], needs: network },
   'kill-nbd-client': { weight: 5, aims: PRIMARY_MOSTLY, needs: network },
-  'slow-network': { weight: 7, aims: HOSTS, lasts: [4_000, 20_000], needs: network },
+  'slow-network': { weight: 7, aims: HOSTS, lasts: [4_000, 20_000] },
+  'lossy-link': { weight: 6, aims: HOSTS, lasts: [4_000, 20_000] },
+  'short-blackout': HICCUP,
+  'short-cut-pair': HICCUP,
+  'short-pause-agent': HICCUP,
+  'short-pause-host': HICCUP,
+  // The primary's machine loses its power, and then that of its successor. The first one returns.
+  'second-failure': {
+    weight: 0,
+    aims: [[1, 'primary']],
+    needs: ({ storage }) => storage === 'local',
+  },
   switchover: { weight: 3, aims: [[1, 'any']] },
   'add-and-remove': { weight: 2, aims: [[1, 'any']], lasts: [1_000, 15_000] },
 };
@@ -155,6 +178,13 @@ export interface Plan {
 export const FAULT_KINDS = Object.keys(KINDS) as FaultKind[];
 
 export const losesDisk = (kind: FaultKind): boolean => KINDS[kind].losesDisk === true;
+
+/** Whether the plan has only hiccups, which do not overlap. */
+export const isCalm = ({ faults }: Plan): boolean =>
+  faults.every(
+    ({ kind, at }, i) =>
+      KINDS[kind].isHiccup === true && (i === 0 || at - faults[i - 1]!.at >= HICCUP_EVERY_MS),
+  );
 
 export const isPossible = (kind: FaultKind, topology: Topology): boolean =>
   KINDS[kind].needs?.(topology) ?? true;
@@ -170,6 +200,10 @@ function aimsOf(kind: FaultKind, topology: Topology): Kind['aims'] {
 /** @param longest the upper limit of the plan's length in milliseconds; the lower one is half of it */
 export function drawPlan(random: Prng, topology: Topology, longest: number): Plan {
   const length = random.int(Math.floor(longest / 2), longest);
+  const theme = random.unit();
+  if (theme < 0.1 && isPossible('second-failure', topology))
+    return planOf(random, ['second-failure'], length);
+  if (theme > 0.8) return drawHiccups(random, topology, longest);
   const count = random.weighted([
     [3, 1],
     [5, 2],
@@ -192,6 +226,17 @@ export function drawPlan(random: Prng, topology: Topology, longest: number): Pla
     };
   });
   return { length, faults: faults.sort((a, b) => a.at - b.at) };
+}
+
+function drawHiccups(random: Prng, topology: Topology, length: number): Plan {
+  const faults: Fault[] = [];
+  const [, lasts] = HICCUP.lasts!;
+  for (let at = 0; at === 0 || at + lasts <= length; at += HICCUP_EVERY_MS) {
+    const kind = random.pick(FAULT_KINDS.filter((one) => KINDS[one].isHiccup));
+    const aim = random.weighted(aimsOf(kind, topology));
+    faults.push({ kind, at, lasts, aim, pick: [random.unit(), random.unit()] });
+  }
+  return { length, faults };
 }
 
 /** The given faults one after the other, each at its most likely target, in equal shares of time. */

@@ -10,6 +10,8 @@ import type { Fault } from './plan.ts';
 
 /** How long `host replace` may be refused, for instance until there has been a failover. */
 const REPLACE_MS = 60_000;
+/** A boot, and the waits of the agents and of the election for an absent voter, take half of this. */
+const ELECTED_MS = 60_000;
 
 /** The logs that hosts had before they lost their power. */
 export const earlierLogs = (lab: Lab): string => join(lab.folder, 'before-power-cuts');
@@ -24,6 +26,30 @@ export async function cutPower(
   await Promise.all(running.map((host) => host.saveLogs(join(logs, host.name))));
   const boots = await Promise.all(hosts.map((host) => host.cutPower()));
   return async () => void (await Promise.all(boots.map((boot) => boot())));
+}
+
+/**
+ * Cuts the power of the primary's host, then that of its successor, and boots the first one. If a
+ * third member has data, the group has to elect a primary while the successor is still away.
+ */
+export async function secondFailure(context: FaultContext, first: ChaosHost): Promise<Undo> {
+  const { cluster, status, note } = context;
+  const primaryAfter = async (lost: ChaosHost): Promise<ChaosHost> => {
+    for (const end = performance.now() + ELECTED_MS; performance.now() < end; await sleep(100)) {
+      const { primary } = status().groups[0]!;
+      const host = cluster.host(cluster.topology.members[primary ?? '']?.host ?? lost.name);
+      if (host !== lost) return host;
+    }
+    throw new Error(`no primary ${ELECTED_MS / 1000} s after the loss of ${lost.name}`);
+  };
+  const bootFirst = await cutPower(context, [first]);
+  const second = await primaryAfter(first);
+  note(`second-failure of ${second.name}`);
+  const bootSecond = await cutPower(context, [second]);
+  await bootFirst();
+  if (cluster.topology.roles.filter((role) => role !== 'logger').length > 2)
+    await primaryAfter(second);
+  return bootSecond;
 }
 
 /**

@@ -31,6 +31,8 @@ export interface Traffic {
   port?: number;
   /** A range of TCP ports whose connections are left out. */
   except?: readonly [number, number];
+  /** The share of the packets that is dropped. By default all are. */
+  percent?: number;
 }
 
 /** A network namespace with an address. It shares everything else with this computer. */
@@ -138,12 +140,13 @@ export class Switch extends Namespace {
     await this.#nft(
       `add table ${table}`,
       `add chain ${table} passing { type filter hook forward priority 0; }`,
-      ...traffic.flatMap(({ from, to, port, except }) => {
+      ...traffic.flatMap(({ from, to, port, except, percent }) => {
         const rule = `add rule ${table} passing ip saddr ${set(from)} ip daddr ${set(to)}`;
         const spared = except ? ['sport', 'dport'].map((end) => `${end} ${except.join('-')}`) : [];
+        const some = percent === undefined ? '' : `numgen random mod 100 < ${percent} `;
         return [
           ...spared.map((ports) => `${rule} tcp ${ports} accept`),
-          `${rule} ${port === undefined ? '' : `tcp dport ${port} `}drop`,
+          `${rule} ${port === undefined ? '' : `tcp dport ${port} `}${some}drop`,
         ];
       }),
     );
