@@ -467,9 +467,12 @@ function health(look: Look): Health {
     return { state: 'down', reason: `this site hands over to ${look.site.peer.cluster}` };
   if (primary === undefined || primary.state !== 'running') {
     const isUnknown = primary?.state === 'unknown';
+    const report = look.reports.get(record.primary);
+    const hasCrashed = report?.cleanStop === false && !report.ended && report.state !== 'starting';
+    const how = hasCrashed ? 'it has crashed' : `it is ${primary?.state ?? 'missing'}`;
     const own = isUnknown
       ? unknownReason(look, `the primary ${primary.name}`, primary.host)
-      : `the primary ${record.primary} does not accept writes: ${primary?.error?.message ?? `it is ${primary?.state ?? 'missing'}`}`;
+      : `the primary ${record.primary} does not accept writes: ${primary?.error?.message ?? how}`;
     if (isUnknown && look.isAwaited(primary.host)) return { state: 'degraded', reason: own };
     const others = whyNoSuccessor(record, (name) => look.reports.get(name) ?? null);
     return { state: 'down', reason: [own, ...others].join('; ') };

@@ -117,3 +117,9 @@ describe('reportOf', () => {
     expect(reportOf(input(patch)).state).toBe(state);
   });
 });
+
+it('does not call a server starting whose postmaster was killed, or that is suspended', () => {
+  const killed = input({ goal: GOAL.primary, observation: null, exited: true });
+  expect(reportOf(killed).state).toBe('stopping');
+  expect(reportOf(input({ suspended: true }))).toMatchObject({ state: 'suspended', ready: false });
+});

@@ -18,6 +18,8 @@ export interface ReportInput {
   verified?: boolean;
   /** True while the remaining processes of a crashed primary are being killed. */
   crashed?: boolean;
+  /** True if the postmaster is gone. `pid` is set until no other process is left either. */
+  exited?: boolean;
   suspended?: boolean;
   /** See `MemberReport.ended`. */
   ended?: boolean;
@@ -105,6 +107,7 @@ function stateOf({
   error,
   failures,
   suspended,
+  exited,
 }: ReportInput): MemberState {
   const { goal } = orders;
   if (suspended === true) return 'suspended';
@@ -121,7 +124,7 @@ function stateOf({
   if (step?.do === 'attach' || step?.do === 'set-aside' || step?.do === 'rewind')
     return 'attaching';
   if (pid === null) return step?.do === 'start' ? 'starting' : 'stopped';
-  if (step?.do === 'stop' || facts.process === 'stopping') return 'stopping';
+  if (exited === true || step?.do === 'stop' || facts.process === 'stopping') return 'stopping';
   if (goal.kind === 'promote') return 'promoting';
   if (observation === null) return 'starting';
   if (!observation.inRecovery) return 'running';

@@ -67,6 +67,11 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   }
 
   override obey(orders: Orders): void {
+    // An error about the former upstream says nothing about the new one.
+    if (upstreamOf(orders) !== upstreamOf(this.member.orders)) {
+      if (this.error?.code === 'host-unreachable') this.error = null;
+      this.arrived();
+    }
     super.obey(orders);
     if (this.#watch.stall !== null) this.#watch.look();
   }
@@ -107,6 +112,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       process: postmaster === null ? undefined : processKey(postmaster.id),
       verified: member.memory.verified !== null,
       crashed: member.server.crashed,
+      exited: postmaster === null,
       suspended: member.suspension.isOn,
       ended: member.suspension.hasEnded,
       pausedSince: member.orders.pause?.since,
@@ -286,5 +292,8 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     return restAsFollower(goal, member.observation.heardMs);
   }
 }
+
+const upstreamOf = ({ goal }: Orders): string | null =>
+  goal.kind === 'follow' ? displayName(goal.upstream) : null;
 
 const seconds = (ms: number): string => `${(ms / 1000).toFixed(2)} s`;

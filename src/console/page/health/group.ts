@@ -54,6 +54,8 @@ export const START_AGENTS = 'pgorbit agent --background';
 
 /** After a failover, the sentence says for this long why the old primary is away. */
 const RECENT_MS = 600_000;
+/** For this long after a change of the primary, a router's error may be from before it. */
+const REROUTING_MS = 5_000;
 
 type Look = Scene & { group: GroupStatus };
 
@@ -79,6 +81,7 @@ const RULES: Rules<Look> = {
       ? { level: 'work', head: t().creating, text: [t().bySelf] }
       : null,
   down,
+  rerouting,
   shut: ({ live, group }) =>
     isShut(live, group)
       ? {
@@ -188,6 +191,15 @@ function primaryChanges({ live, group }: Look): Verdict | null {
   };
 }
 
+function rerouting({ live, group, now }: Look): Verdict | null {
+  const last = live.changes[group.name]?.latest.at(-1);
+  const failed = failedRouters(live, group);
+  const isRecent = last?.term === group.term && now - Date.parse(last.time) < REROUTING_MS;
+  return isRecent && failed.length > 0 && failed.every(({ pid }) => pid !== null)
+    ? { level: 'work', head: t().tookOver(last.to, last.from), text: [t().routersFollow] }
+    : null;
+}
+
 function down({ live, group }: Look): Verdict | null {
   if (group.state !== 'down') return null;
   const { site, paused } = live.status;
@@ -260,11 +272,9 @@ function illMembers(look: Look): Verdict | null {
   if (worst === undefined) return null;
   const advice = adviceOn(live, group, worst);
   const works = worst.state === 'running' || worst.state === 'streaming';
-  const what =
-    ill.length > 1 || works
-      ? t().ill(namesOf(ill), ill.length > 1)
-      : t().member(worst.name, memberWords(worst));
   const level = memberLevel(worst) === 'work' ? 'work' : 'warn';
+  const several = level === 'work' ? t().busy(namesOf(ill)) : t().ill(namesOf(ill), ill.length > 1);
+  const what = ill.length > 1 || works ? several : t().member(worst.name, memberWords(worst));
   const last = works || worst.stoppedSince !== undefined ? undefined : replacementOf(look, worst);
   if (last === undefined) return { ...impaired(live, group, what, advice), level };
   const took = t().tookOver(last.to, last.from);

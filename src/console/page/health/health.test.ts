@@ -200,6 +200,32 @@ const CASES: Record<string, [Live, string, string, string, string?]> = {
     'n1 已按要求停止；读写照常',
     'pgorbit start n1 --cluster shop',
   ],
+  'several members catch up by themselves': [
+    demoLive([ill('degraded', { 2: { state: 'catching-up' }, 3: { state: 'starting' } })]),
+    'work',
+    'n2 and n3 are getting ready; writes and reads go on',
+    'n2 和 n3 正在就绪；读写照常',
+  ],
+  'a router has not reached the new primary yet': [
+    {
+      ...demoLive([
+        ill(
+          'degraded',
+          { 1: { role: 'replica', ...STOPPED }, 2: { role: 'primary', state: 'running' } },
+          { primary: 'n2', term: 2, routers: [{ ...demoRouter('h1'), error: ERROR }] },
+        ),
+      ]),
+      changes: {
+        main: {
+          counts: { failover: 1, switchover: 0 },
+          latest: [{ ...demoChange(), time: new Date(NOW - 2_000).toISOString() }],
+        },
+      },
+    },
+    'work',
+    'n2 took over from n1',
+    'n2 已接替 n1',
+  ],
   'a silent host': [
     demoLive([ill('degraded', { 3: UNKNOWN })], {}, ['h3']),
     'warn',
@@ -418,13 +444,16 @@ describe('without news', () => {
       ]),
     });
     expect(said(STOPPED, null, ['h3']).text).toContain('Replicas that still run serve reads.');
+    expect(said({ state: 'suspended' }, 'n1', ['h2', 'h3']).head).toBe(
+      'No agent leads: n1 is suspended, and clients wait',
+    );
     for (const other of [said({}, 'n1', []), said(UNKNOWN, null, []), said(STOPPED, 'n2', [])])
       expect(other.head).toBe('No agent leads: nobody would take over from n1');
   });
 
   it('a primary with a lease is not said to go on', () => {
     expect(during({}, demoLive([demoGroup({ storage: 'local' })])).text[1]).toContain(
-      'stops when its lease runs out',
+      'is suspended when its lease runs out',
     );
   });
 });

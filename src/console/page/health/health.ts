@@ -57,6 +57,9 @@ export function outageHealth(
   const primaries = stopped.map(({ name, primary }) =>
     groups.length > 1 ? `${name}/${primary}` : primary!,
   );
+  const isSuspended = local?.groups.some(({ members }) =>
+    members.some(({ state }) => state === 'suspended'),
+  );
   const runsOn = groups.some(({ storage }) => storage === 'local') ? t().leaseEnds : t().runsOn;
   const hasReaders = stopped.some(({ members }) =>
     members.some(
@@ -76,7 +79,10 @@ export function outageHealth(
     head:
       stopped.length === 0
         ? t().noLeader(groups.length === 1 ? groups[0]!.primary : null)
-        : t().noLeaderStopped(list(primaries), primaries.length > 1),
+        : t()[isSuspended ? 'noLeaderSuspended' : 'noLeaderStopped'](
+            list(primaries),
+            primaries.length > 1,
+          ),
     text: [
       lacksMajority ? t().noMajority(names, silent.length > 1) : t().noLeaderText,
       ...(groups.length > 0 ? state : []),
@@ -86,12 +92,12 @@ export function outageHealth(
   };
 }
 
-/** Whether the last known primary is seen not to run, and no other is seen in its place. */
+/** Whether the last known primary is seen to be stopped or suspended, and no other is seen in its place. */
 function hasStopped({ name, primary }: GroupStatus, seen: readonly GroupStatus[]): boolean {
   const here = seen.find((group) => group.name === name);
   return (
-    here?.primary === null &&
-    here.members.some((one) => one.name === primary && one.state === 'stopped')
+    (here?.primary === null || here?.primary === primary) &&
+    here.members.some((one) => one.name === primary && ['stopped', 'suspended'].includes(one.state))
   );
 }
 

@@ -39,6 +39,8 @@ export const t = texts({
       `No agent leads: nobody would take over${primary === null ? '' : ` from ${primary}`}`,
     noLeaderStopped: (primaries: string, many: boolean) =>
       `No agent leads: ${primaries} ${many ? 'have' : 'has'} stopped, and take${s(many)} no writes`,
+    noLeaderSuspended: (primaries: string, many: boolean) =>
+      `No agent leads: ${primaries} ${many ? 'are' : 'is'} suspended, and clients wait`,
     mayRead: 'Replicas that still run serve reads.',
     noneKnown: 'No replica is known to serve reads either.',
     mayBeCutOff: (host: string) =>
@@ -87,6 +89,8 @@ export const t = texts({
     stillRuns: (primary: string) => `Replicas still stream from ${primary}.`,
     startAgent: (hosts: string) => `Start the agent on ${hosts}, by its systemd unit or else with:`,
     ill: (names: string, many: boolean) => `${names} need${s(many)} attention`,
+    busy: (names: string) => `${names} are getting ready`,
+    routersFollow: 'The routers are moving to the new primary; there is nothing to do.',
     member: (name: string, words: string) => `${name} ${words}`,
     bySelf: 'The agents see to it; there is nothing to do.',
     startIt: (name: string) => `To start ${name}:`,
@@ -149,6 +153,7 @@ export const t = texts({
     noLeader: (primary) =>
       `没有 leader agent：${primary === null ? '主库' : `${primary} `}出事时无人接管`,
     noLeaderStopped: (primaries) => `没有 leader agent：${primaries} 已停止，无法写入`,
+    noLeaderSuspended: (primaries) => `没有 leader agent：${primaries} 已挂起，客户端正在等待`,
     mayRead: '仍在运行的只读节点照常提供读取。',
     noneKnown: '也没有已知可用的只读节点。',
     mayBeCutOff: (host) => `如果只是 ${host} 与其他主机断开，那边可能已选出新主库。`,
@@ -192,6 +197,8 @@ export const t = texts({
     stillRuns: (primary) => `只读节点仍在从 ${primary} 接收 WAL。`,
     startAgent: (hosts) => `请在 ${hosts} 上通过 systemd 或下面的命令启动 agent：`,
     ill: (names) => `${names} 需要注意`,
+    busy: (names) => `${names} 正在就绪`,
+    routersFollow: '路由器正在切换到新主库，无需处理。',
     member: (name, words) => `${name} ${words}`,
     bySelf: 'agent 会自行处理，无需操作。',
     startIt: (name) => `启动 ${name}：`,
