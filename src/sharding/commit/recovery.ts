@@ -7,8 +7,11 @@ import { quoteLiteral } from '../../engine/quote.ts';
 import { GID_PREFIX } from './commits.ts';
 import { databasesOf, within, type Connect } from '../catalog/servers.ts';
 
-/** A transaction that has been prepared for more than this many seconds counts as abandoned. */
-const PATIENCE_S = 3;
+/**
+ * A transaction that has been prepared for more than this many seconds counts as abandoned. A silence
+ * of 3 s must not cost a commit.
+ */
+const PATIENCE_S = 5;
 /** The gtm keeps the outcome of a transaction at least for this time. */
 const KEPT = '10 minutes';
 

@@ -10,7 +10,7 @@ import { GTM, onAll } from '../nodes.ts';
 
 const RETRY_MS = 20;
 /**
- * How long commits have to wait for a slow snapshot, in each attempt. After three seconds,
+ * How long commits have to wait for a slow snapshot, in each attempt. After five seconds,
  * recovery.ts would roll them back.
  */
 const LIMITS_MS = [250, 2_000, 2_000] as const;
