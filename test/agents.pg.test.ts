@@ -74,6 +74,9 @@ describe('agents', () => {
         timeout: ELECTED_MS,
       })
       .toBe(true);
+    const events = await cluster.cli('events', '--json');
+    expect(events).toMatchObject({ code: 0, json: expect.any(Array) });
+    expect(events.stderr).toContain(`the events of ${gone} are missing`);
     expect(postmaster !== null && isAlive(postmaster)).toBe(true);
     sendSignal(primary.pid!, 'SIGKILL');
     // If the killed agent was on the primary's host, nobody reports the primary's death. It is then

@@ -145,7 +145,7 @@ export interface RouterStatus {
   host: string;
   address: string;
   ports: Record<RouterEndpoint, number | null>;
-  /** Null if the router is not running. */
+  /** Null if the router is not running, or if the agent of its host does not report. */
   pid: number | null;
   /** The address of its health check; absent without `monitoring`. */
   healthUrl?: string;

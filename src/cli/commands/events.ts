@@ -4,7 +4,7 @@ import type { Define } from '../command.ts';
 import { EventReader } from '../../control/observe/events.ts';
 import { renderEvent } from '../print/events.ts';
 import { parseCount, parseSpan } from '../quantities.ts';
-import { withClusterToRead } from '../../control/observe/host-view.ts';
+import { HostView, withClusterToRead } from '../../control/observe/host-view.ts';
 
 interface Options {
   follow?: boolean;
@@ -36,10 +36,25 @@ export const define: Define = (command) => {
         number === undefined ? all : all.slice(all.length - Math.min(number, all.length));
       for (const event of shown) context.out.text(renderEvent(event, context.style));
       context.out.document(shown);
+      if (cluster instanceof HostView && cluster.others.length > 0)
+        context.progress.warn(
+          `the events of ${cluster.others.join(', ')} are missing, because this machine may only ask its own agent; run the command on a host that votes`,
+        );
+      let named: string[] = [];
+      const nameSilent = (): void => {
+        const news = reader.silent.filter((host) => !named.includes(host));
+        named = reader.silent;
+        if (news.length > 0)
+          context.progress.warn(
+            `the events of ${news.join(', ')} are missing, because no agent answers there`,
+          );
+      };
+      nameSilent();
       while (options.follow === true && !context.signal.aborted) {
         await sleep(POLL_MS, context.signal);
         for (const event of await reader.next())
           context.out.text(renderEvent(event, context.style));
+        nameSilent();
       }
     });
   });

@@ -294,6 +294,27 @@ describe('renderStatus', () => {
     ).toContain('  WAL archive: nobody archives yet, unknown, nothing yet\n');
   });
 
+  it('says "unknown" of a router and an archiver whose agent does not report', () => {
+    const routers = ['h1', 'h2'].map((host) => ({
+      host,
+      address: host,
+      ports: { rw: 1, ro: 2, split: 3 },
+      pid: null,
+      error: null,
+    }));
+    const archive = { to: '/srv/wal', host: 'h2', state: 'unknown' } as ArchiveStatus;
+    const agent = { address: 'h2', port: 7400, pid: null, voter: true, release: null };
+    const status = statusDocument([groupStatus('main', [], { routers, archive })], {
+      agents: [{ ...agent, host: 'h2', state: 'unreachable' }],
+    });
+    expect(renderStatus(status, PLAIN).split('\n').slice(-4)).toEqual([
+      '  Router on h1: rw h1:1, ro h1:2, split h1:3, not running',
+      '  Router on h2: rw h2:1, ro h2:2, split h2:3, unknown',
+      '  WAL archive: h2 is to archive to /srv/wal, unknown',
+      '',
+    ]);
+  });
+
   it('mentions an agent only if it does not answer', () => {
     const healthy = groupStatus('main', [
       memberStatus('n1', { role: 'primary', state: 'running' }),

@@ -7,7 +7,7 @@ import type {
   StatusDocument,
   VolumeStatus,
 } from '../../model/api.ts';
-import { isUp, overallState } from '../../decide/cluster/health.ts';
+import { isUnheard, isUp, overallState } from '../../decide/cluster/health.ts';
 import { describeOutdated, outdated } from '../../decide/cluster/releases.ts';
 import { renderSchedule } from './backup-status.ts';
 import { localTime } from './events.ts';
@@ -26,7 +26,7 @@ export function renderStatus(status: StatusDocument, style: Style): string {
     siteLines(status, style),
     adoptionLines(status, style),
     releaseLines(status, style) + agentLines(status, style) + credentialLine(status, style),
-    ...status.groups.map((group) => renderGroup(group, style, onlyFollows(status))),
+    ...status.groups.map((group) => renderGroup(group, style, status)),
     ...status.volumes.map((volume) => renderVolume(volume, style)),
   ];
   return parts.filter((part) => part !== '').join('\n');
@@ -128,7 +128,8 @@ function credentialLine({ credentials }: StatusDocument, style: Style): string {
   return `${style.yellow('!')} the former ${hosts.length === 1 ? 'machine' : 'machines'} of ${hosts.join(', ')} still ${hosts.length === 1 ? 'knows' : 'know'} ${known.join(' and ')}: run \`pgorbit rotate ${passwords ? 'credentials' : 'certificates --ca'}\`\n`;
 }
 
-function renderGroup(group: GroupStatus, style: Style, standbySite: boolean): string {
+function renderGroup(group: GroupStatus, style: Style, status: StatusDocument): string {
+  const standbySite = onlyFollows(status);
   const engine =
     group.engine === null ? '' : `, PostgreSQL ${group.engine.replace(/^PostgreSQL /, '')}`;
   const state = { healthy: style.green, degraded: style.yellow, down: style.red }[group.state](
@@ -169,12 +170,14 @@ function renderGroup(group: GroupStatus, style: Style, standbySite: boolean): st
     lines.push(
       `  ${style.yellow('!')} ${phrase}\n    \`pgorbit upgrade\` restarts one member after the other with it\n`,
     );
-  for (const { name, host, address, ports, pid } of group.routers)
+  for (const { name, host, address, ports, pid } of group.routers) {
+    const how = pid !== null ? '' : isUnheard(status, host) ? ', unknown' : ', not running';
     lines.push(
       name !== undefined
-        ? `  Coordinator ${name} on ${host}: ${address}:${ports.rw}${pid === null ? ', not running' : ''}\n`
-        : `  Router on ${host}: ${ROUTER_ENDPOINTS.map((endpoint) => `${endpoint} ${address}:${ports[endpoint]}`).join(', ')}${pid === null ? ', not running' : ''}\n`,
+        ? `  Coordinator ${name} on ${host}: ${address}:${ports.rw}${how}\n`
+        : `  Router on ${host}: ${ROUTER_ENDPOINTS.map((endpoint) => `${endpoint} ${address}:${ports[endpoint]}`).join(', ')}${how}\n`,
     );
+  }
   if (group.archive !== null) lines.push(...archiveLines(group.archive, style));
   if (group.backups !== undefined) lines.push(renderSchedule(group, group.backups, style));
   return lines.join('');
@@ -182,6 +185,8 @@ function renderGroup(group: GroupStatus, style: Style, standbySite: boolean): st
 
 function archiveLines(archive: ArchiveStatus, style: Style): string[] {
   const { to, host, state, source, segment, lsn, error, gap } = archive;
+  if (host !== null && state === 'unknown')
+    return [`  WAL archive: ${host} is to archive to ${to}, ${style.yellow(state)}\n`];
   const doing =
     host === null
       ? 'nobody archives yet'

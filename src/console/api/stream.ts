@@ -11,6 +11,8 @@ export interface State {
   ageMs: number;
   /** Null while a leading agent answers. */
   leaderless: Leaderless | null;
+  /** The hosts whose events this one can't get at present. Absent if there are none. */
+  unasked?: string[];
 }
 
 export interface Leaderless {

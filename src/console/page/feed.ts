@@ -3,7 +3,17 @@ import { batch } from '@preact/signals';
 import type { OrbitEvent } from '../../system/event.ts';
 import type { State } from '../api/stream.ts';
 import { connect } from './connection.ts';
-import { ageMs, contact, events, leaderless, live, now, session, silentMs } from './state.ts';
+import {
+  ageMs,
+  contact,
+  events,
+  leaderless,
+  live,
+  now,
+  session,
+  silentMs,
+  unasked,
+} from './state.ts';
 
 const KEPT_EVENTS = 1000;
 const TICK_MS = 250;
@@ -42,6 +52,7 @@ export function feed(): void {
 
 function take(state: State): void {
   leaderless.value = state.leaderless;
+  unasked.value = state.unasked ?? [];
   if (state.live !== null) {
     live.value = state.live;
     measured = before(state.ageMs);

@@ -50,6 +50,14 @@ export const silentHosts = computed((): string[] =>
     .map(({ host }) => host),
 );
 
+/** The hosts that the serving host can't ask for their events. */
+export const unasked = signal<readonly string[]>([]);
+
+/** The hosts whose events may be missing. */
+export const withoutEvents = computed((): string[] =>
+  [...new Set([...silentHosts.value, ...unasked.value])].sort(),
+);
+
 /** The latest events of all hosts, oldest first. */
 export const events = signal<readonly OrbitEvent[]>([]);
 

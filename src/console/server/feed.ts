@@ -51,6 +51,7 @@ export class Feed {
   #reason = NO_LEADER;
   #local: StatusDocument | null = null;
   #events: OrbitEvent[] = [];
+  readonly #unasked = new Set<string>();
 
   constructor(serving: Serving) {
     this.#serving = serving;
@@ -101,7 +102,10 @@ export class Feed {
         if (followed.has(host)) continue;
         followed.add(host);
         life.run('following the events', (signal) =>
-          this.#followEvents(host, signal).finally(() => followed.delete(host)),
+          this.#followEvents(host, signal).finally(() => {
+            followed.delete(host);
+            this.#unasked.delete(host);
+          }),
         );
       }
       // Early, so that the first state without a leading agent is complete.
@@ -119,6 +123,7 @@ export class Feed {
       live: last?.live ?? null,
       ageMs: last === null ? 0 : Math.round(performance.now() - last.at),
       leaderless: this.#isLeaderless() ? { reason: this.#reason, local: this.#local } : null,
+      ...(this.#unasked.size > 0 && { unasked: [...this.#unasked].sort() }),
     };
   }
 
@@ -183,15 +188,20 @@ export class Feed {
         const wish: { after: string; waitMs: string; latest?: 'true' } =
           after === null
             ? { after: '0', waitMs: '0', latest: 'true' }
-            : { after: String(after), waitMs: String(EVENTS_WAIT_MS) };
+            : {
+                after: String(after),
+                waitMs: String(this.#unasked.has(host) ? 0 : EVENTS_WAIT_MS),
+              };
         const limits = { signal, connectMs: ASK_MS, timeoutMs: EVENTS_WAIT_MS + ASK_MS };
         const { events, sequence } = await cluster.callHost(host, 'GET /v1/events', wish, limits);
         after = sequence;
+        this.#unasked.delete(host);
         if (events.length === 0 || signal.aborted) continue;
         this.#events = mergeEvents([this.#events, events]).slice(-LATEST);
         this.#send(message('events', events));
       } catch {
-        // The status shows that the host is away. Its events follow when it is back.
+        // Its events follow when it is back.
+        this.#unasked.add(host);
         await sleep(2 * RETRY_MS, signal);
       }
     }

@@ -13,7 +13,8 @@ describe('events', () => {
       return { sequence: 2, events };
     };
     const reader = new EventReader({ hosts: ['h1'], callHost } as never, new Date('2020-01-02'));
-    expect([await reader.next(), await reader.next()]).toEqual([[], [events[1]]]);
+    expect([await reader.next(), reader.silent]).toEqual([[], ['h1']]);
+    expect([await reader.next(), reader.silent]).toEqual([[events[1]], []]);
   });
 
   it('of several hosts are merged in order of time', () => {

@@ -11,6 +11,7 @@ export class EventReader {
   readonly #cluster: Cluster;
   readonly #since: Date;
   readonly #after = new Map<string, number>();
+  readonly #silent = new Set<string>();
 
   /** @param since leaves out what an agent had logged before this time when it first answers */
   constructor(cluster: Cluster, since = new Date(0)) {
@@ -23,6 +24,11 @@ export class EventReader {
     return mergeEvents(await Promise.all(this.#cluster.hosts.map((host) => this.#ask(host))));
   }
 
+  /** The hosts that did not answer the last call. */
+  get silent(): string[] {
+    return [...this.#silent].sort();
+  }
+
   async #ask(host: string): Promise<OrbitEvent[]> {
     const after = this.#after.get(host) ?? 0;
     try {
@@ -32,11 +38,13 @@ export class EventReader {
         { after: String(after), waitMs: '0' },
         { connectMs: CONNECT_MS },
       );
+      this.#silent.delete(host);
       this.#after.set(host, answer.sequence);
       return answer.events.filter(({ time }) => after > 0 || new Date(time) >= this.#since);
     } catch (error) {
-      if (isSilence(error)) return [];
-      throw error;
+      if (!isSilence(error)) throw error;
+      this.#silent.add(host);
+      return [];
     }
   }
 }

@@ -56,6 +56,11 @@ export class HostView extends Cluster {
     this.#dir = dir;
   }
 
+  /** The other hosts, which this machine has no right to ask. */
+  get others(): string[] {
+    return this.#config.agents.map(({ host }) => host).filter((host) => host !== this.#config.host);
+  }
+
   get authoritiesFile(): string {
     return join(this.#dir, 'ca.crt');
   }

@@ -107,9 +107,11 @@ async function readGroup(
     ? 'no member runs on this machine'
     : primary?.state === 'suspended'
       ? 'the primary is suspended, because another might take over where it cannot see it; the others still serve reads'
-      : alone
-        ? 'the primary has stopped, because another might take over where it cannot see it; the others still serve reads'
-        : 'PostgreSQL keeps running, but nothing is repaired';
+      : primary === null && members.some(({ state }) => state === 'unknown')
+        ? 'no primary runs on this machine, and nothing is known about the members on the others'
+        : alone
+          ? 'the primary has stopped, because another might take over where it cannot see it; the others still serve reads'
+          : 'PostgreSQL keeps running, but nothing is repaired';
   const roles =
     file.remote.length === 0
       ? ''

@@ -118,3 +118,7 @@ export function pendingRestarts(group: GroupStatus): { member: string; settings:
     .filter((member) => member.pendingRestart.length > 0)
     .map((member) => ({ member: member.name, settings: member.pendingRestart }));
 }
+
+/** Whether the host's agent does not report. Its processes outlive it, so their state is unknown. */
+export const isUnheard = ({ agents }: Pick<StatusDocument, 'agents'>, host: string): boolean =>
+  agents.some((agent) => agent.host === host && agent.state === 'unreachable');

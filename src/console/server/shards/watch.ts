@@ -97,7 +97,7 @@ export class ShardWatch {
     };
     const { value, rate, error } =
       pid === null
-        ? unheard('it does not run')
+        ? unheard('no agent reports that it runs')
         : await this.#probe<{ clients: number; statements: number }>(
             [address, ports.rw],
             ({ statements }) => statements,

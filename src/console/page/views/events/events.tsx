@@ -6,7 +6,7 @@ import { Command, Empty, Prose, Section, Sentence } from '../../common/parts.tsx
 import { clock, day, duration, moment } from '../../format.ts';
 import { command } from '../../health/group.ts';
 import { groupLink, link } from '../../route.ts';
-import { events as allEvents } from '../../state.ts';
+import { events as allEvents, withoutEvents } from '../../state.ts';
 import { language } from '../../texts.ts';
 import type { View, ViewProps } from '../view.ts';
 import { EventTable, EveryEvent } from './list.tsx';
@@ -70,9 +70,10 @@ function Summary({ live, group }: Omit<ViewProps, 'args'>): JSX.Element {
   const count = (wanted: string): number => recent.filter(({ level }) => level === wanted).length;
   const [warnings, errors] = [count('warning'), count('error')];
   const { failover = 0, switchover = 0 } = live.changes[group.name]?.counts ?? {};
+  const calm = withoutEvents.value.length === 0 ? t().calm(since) : t().calmAsKnown(since);
   return (
     <Sentence
-      head={warnings + errors === 0 ? t().calm(since) : t().troubles(warnings, errors, since)}
+      head={warnings + errors === 0 ? calm : t().troubles(warnings, errors, since)}
       text={t().counts(group.name, failover, switchover)}
     />
   );

@@ -6,7 +6,7 @@ import { StateMark } from '../../common/marks.tsx';
 import { Prose, Section } from '../../common/parts.tsx';
 import { clock, day, duration, list, zone } from '../../format.ts';
 import { link } from '../../route.ts';
-import { events, live, now, silentHosts } from '../../state.ts';
+import { events, live, now, withoutEvents } from '../../state.ts';
 import { language } from '../../texts.ts';
 import { levelOf, notableOf, storiesOf, type Story } from './stories.ts';
 import { t } from './texts.ts';
@@ -74,9 +74,9 @@ export function StoryMark({ story }: { story: Story }): JSX.Element {
 
 /** Each host keeps its own events. */
 export function MissingEvents(): JSX.Element | null {
-  return silentHosts.value.length === 0 ? null : (
+  return withoutEvents.value.length === 0 ? null : (
     <p class="missing-events">
-      <StateMark level="warn" /> {t().missing(list(silentHosts.value))}
+      <StateMark level="warn" /> {t().missing(list(withoutEvents.value))}
     </p>
   );
 }

@@ -14,6 +14,7 @@ export const t = texts({
     related: 'Its events',
     around: 'Events around it',
     calm: (time: string) => `No warning or error since ${time}`,
+    calmAsKnown: (time: string) => `The hosts that answer have no warning or error since ${time}`,
     troubles: (warnings: number, errors: number, time: string) =>
       `${[errors > 0 && plural(errors, 'error'), warnings > 0 && plural(warnings, 'warning')].filter(Boolean).join(' and ')} since ${time}`,
     counts: (group: string, failovers: number, switchovers: number) =>
@@ -133,6 +134,7 @@ export const t = texts({
     related: '相关事件',
     around: '前后的事件',
     calm: (time) => `${time} 以来没有警告或错误`,
+    calmAsKnown: (time) => `有应答的主机自 ${time} 以来没有警告或错误`,
     troubles: (warnings, errors, time) =>
       `${time} 以来有 ${[errors > 0 && `${errors} 个错误`, warnings > 0 && `${warnings} 个警告`].filter(Boolean).join('、')}`,
     counts: (group, failovers, switchovers) =>

@@ -7,6 +7,7 @@ import { Bar } from '../../common/parts.tsx';
 import { bytes, count, DASH, duration, percent } from '../../format.ts';
 import { groupLink } from '../../route.ts';
 import { t } from './texts.ts';
+import { silentHosts } from '../../state.ts';
 
 const LEVELS = { healthy: 'ok', degraded: 'warn', down: 'bad' } as const;
 
@@ -86,7 +87,15 @@ export function Nodes({ groups, gtm, shards }: NodesProps): JSX.Element {
             <Card
               role="coordinator"
               name={name ?? host}
-              level={pid === null || error !== null ? 'bad' : own?.error ? 'unknown' : 'ok'}
+              level={
+                silentHosts.value.includes(host)
+                  ? 'unknown'
+                  : pid === null || error !== null
+                    ? 'bad'
+                    : own?.error
+                      ? 'unknown'
+                      : 'ok'
+              }
               trouble={error?.message ?? own?.error}
               figures={[
                 [t().statements, rate == null ? DASH : `${count(rate)}/s`],

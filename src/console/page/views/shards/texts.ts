@@ -11,6 +11,7 @@ export const t = texts({
     downText: 'Statements that need these rows wait, and then fail. The others work.',
     gtmDownText: 'Clients wait until the gtm has a primary again.',
     silent: (names: string, n: number) => `${names} ${n === 1 ? 'gives' : 'give'} no figures`,
+    unheard: (names: string) => `Nothing is known about ${names}`,
     noCoordinator: (names: string) => `Clients can’t connect through ${names}`,
     doubt: (n: number) =>
       `${n === 1 ? 'A prepared transaction is' : `${n} prepared transactions are`} in doubt`,
@@ -101,6 +102,7 @@ export const t = texts({
     downText: '需要这些数据的语句会先等待，然后失败，其他语句不受影响。',
     gtmDownText: 'gtm 有新的主库之前，客户端只能等待。',
     silent: (names) => `${names} 没有返回统计`,
+    unheard: (names) => `${names} 的状态未知`,
     noCoordinator: (names) => `客户端无法通过 ${names} 连接`,
     doubt: (n) => `有 ${n} 个预备事务悬而未决`,
     doubtText:

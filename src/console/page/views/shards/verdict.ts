@@ -1,4 +1,5 @@
 /** The sentence with which the view begins: the worst news, and the command that helps. Pure. */
+import { isUnheard } from '../../../../decide/cluster/health.ts';
 import type { GroupStatus, StatusDocument } from '../../../../model/api.ts';
 import { shellCommand } from '../../../api/shell.ts';
 import { excessOf, shareOf, type Shards, type Spread } from '../../../api/shards.ts';
@@ -30,12 +31,21 @@ export function verdictOf(
     const text = `${down.includes(gtm) ? t().gtmDownText : t().downText} ${down[0]!.reason}`;
     return { level: 'bad', head: t().down(list(down.map(({ name }) => name)), down.length), text };
   }
-  const closed = gtm.routers.filter(({ pid, error }) => pid === null || error !== null);
+  const unheard = gtm.routers.filter(({ host }) => isUnheard(status, host));
+  const closed = gtm.routers.filter(
+    (one) => !unheard.includes(one) && (one.pid === null || one.error !== null),
+  );
   if (closed.length > 0)
     return {
       level: closed.length === gtm.routers.length ? 'bad' : 'warn',
       head: t().noCoordinator(list(closed.map(({ name, host }) => name ?? host))),
       text: closed[0]!.error?.message ?? gtm.reason,
+    };
+  if (unheard.length > 0)
+    return {
+      level: 'unknown',
+      head: t().unheard(list(unheard.map(({ name, host }) => name ?? host))),
+      text: gtm.reason,
     };
   if (shards === null) return { level: 'work', head: t().asking };
   if (shards === 'failed') return { level: 'unknown', head: t().unknown };

@@ -30,13 +30,17 @@ export function verdictOf(facts: Facts): Verdict {
   const window = typeof facts.backups === 'object' ? facts.backups?.window : undefined;
   const volume = facts.volumes.find(({ warning }) => warning !== null);
   const trouble = [
-    archive !== null && !['streaming', 'starting'].includes(archive.state) && t().notArchiving,
+    archive !== null &&
+      !['streaming', 'starting', 'unknown'].includes(archive.state) &&
+      t().notArchiving,
     window?.test?.failure != null && t().testFailed,
     (window?.damaged.length ?? 0) > 0 && t().someDamaged,
     schedule?.overdue === true && t().isOverdue,
     (schedule?.errors.length ?? 0) > 0 && t().taskFailed,
     volume !== undefined && t().volumeWarns(volume.name),
   ].find((one) => one !== false);
+  if (trouble === undefined && base.level === 'ok' && archive?.state === 'unknown')
+    return { level: 'unknown', head: t().archiveUnknown, text: t().both(base.head, base.text) };
   if (trouble === undefined || base.level === 'bad') return base;
   return { level: 'warn', head: trouble, text: t().both(base.head, base.text) };
 }
