@@ -7,6 +7,7 @@ import { RELEASE } from '../src/contract/release.ts';
 import type { Unit } from '../src/control/machine/service.ts';
 import { childrenOf, commandOf, parentOf } from '../src/system/proc.ts';
 import { EVERYTHING, longTest, ONLY_WITH_ALL } from '../src/system/testing/long-tests.ts';
+import { whyNoNetworkVolumes } from '../src/volume/testing/network.ts';
 import { BIN, ROOT } from './support/built.ts';
 import type { TestCluster } from './support/cluster.ts';
 import { targetsOf } from './support/connect.ts';
@@ -20,9 +21,12 @@ import { agentOn, createVisits, machineWith, undisturbed, visitsAt } from './sup
 import { Writer } from './support/writer.ts';
 
 const RELEASES = [
-  { commit: 'e0737a87', isLatest: true, hasRouter: true },
-  { commit: '546ee18', isLatest: false, hasRouter: false },
+  { commit: '6e4bce50', release: '0.2.0', hasRouter: true, canGoBack: true },
+  { commit: 'e0737a87', release: '0.1.0', hasRouter: true, canGoBack: true },
+  { commit: '546ee18', release: '0.1.0', hasRouter: false, canGoBack: false },
 ];
+
+const noNetwork = await whyNoNetworkVolumes();
 
 const releasesOf = async (cluster: TestCluster) =>
   (await cluster.status()).agents.map(({ release }) => release);
@@ -36,6 +40,26 @@ async function restore(cluster: TestCluster, ...options: string[]): Promise<stri
   return cluster.uri('--cluster', 'restored');
 }
 
+/** Makes a token and a browser's session. Returns a function that asks the console for their roles. */
+async function logIn(cluster: TestCluster): Promise<() => Promise<unknown[]>> {
+  const { token } = await cluster.must<{ token: string }>('console', 'token', 'script');
+  const { url } = await cluster.must<{ url: string }>('console', '--no-open');
+  const opened = await fetch(url, { redirect: 'manual' });
+  const cookie = opened.headers.get('set-cookie')!.split(';')[0]!;
+  const roleOf = (headers: Record<string, string>): Promise<unknown> =>
+    fetch(new URL('/api/session', url), { headers })
+      .then((answer) => answer.json() as Promise<{ role?: string }>)
+      .then(({ role }) => role, String);
+  return () => Promise.all([roleOf({ authorization: `Bearer ${token}` }), roleOf({ cookie })]);
+}
+
+/** Waits for a scheduled backup that is not `former`, and returns its label. */
+async function nextBackup(cluster: TestCluster, former?: string): Promise<string> {
+  const last = async () => (await cluster.group()).backups?.last?.label;
+  await expect.poll(async () => (await last()) ?? former, { timeout: 180_000 }).not.toBe(former);
+  return (await last())!;
+}
+
 /** Runs the agent's unit as systemd does, until the test ends. Returns the parent of the agent. */
 async function runUnit(machine: TestCluster): Promise<number> {
   const { units } = await machine.must<{ units: Unit[] }>('agent', 'install-service', '--print');
@@ -47,7 +71,8 @@ async function runUnit(machine: TestCluster): Promise<number> {
   return manager.pid!;
 }
 
-for (const { commit, isLatest, hasRouter } of RELEASES) {
+for (const { commit, release, hasRouter, canGoBack } of RELEASES) {
+  const isLatest = commit === RELEASES[0]!.commit;
   const skipped = isLatest || EVERYTHING ? missingRelease(commit) : ONLY_WITH_ALL;
   const note = skipped === null ? '' : ` (${skipped})`;
 
@@ -77,7 +102,7 @@ for (const { commit, isLatest, hasRouter } of RELEASES) {
         await cluster.must('backup');
         await install(cluster, ROOT);
         expect((await cluster.cli('up', '--dry-run')).stderr).toContain('h3 would be replaced');
-        expect(await releasesOf(cluster)).toEqual(['0.1.0', '0.1.0', '0.1.0']);
+        expect(await releasesOf(cluster)).toEqual([release, release, release]);
         await undisturbed(cluster, uris, async () => {
           const { code, stdout, stderr } = await cluster.cli('up');
           expect({ code, said: stdout + stderr }).toEqual({
@@ -99,8 +124,61 @@ for (const { commit, isLatest, hasRouter } of RELEASES) {
         expect(await visitsAt(restored)).toEqual(visits);
       });
 
+      if (release !== '0.1.0')
+        test(`scheduled and encrypted backups, a branch, logins and a ${noNetwork === null ? 'network volume' : `local volume (${noNetwork})`} are taken over, and back`, async () => {
+          const cluster = await machineWith(old);
+          const { firstPort, volume, folder } = cluster;
+          const [repository, key] = [join(folder, 'backups'), join(folder, 'backup.key')];
+          const manifest = (full: string): string =>
+            sharedManifest({
+              version,
+              firstPort,
+              volume,
+              replicas: 1,
+              hosts: 3,
+              settings: { shared_buffers: '16MB' },
+              ...(noNetwork === null && { storedOn: 'h3', size: '1GB' }),
+            }).replace(
+              '    members:',
+              `    backup: { to: ${repository}, full: "${full}", compression: zstd, key_file: ${key} }\n    members:`,
+            );
+          const rarely = manifest('0 0 29 2 *');
+          await cluster.must('backup', 'keygen', key);
+          await cluster.up(rarely);
+          const first = await nextBackup(cluster);
+          const uri = await cluster.uri('--member', 'n1');
+          await createVisits(uri);
+          await cluster.must('branch', 'create', 'try');
+          const branch = (await cluster.must<{ uri: string }>('branch', 'uri', 'try')).uri;
+          await runAt(branch, 'insert into visits values (7)');
+          const roles = await logIn(cluster);
+          const expectKept = async (): Promise<void> => {
+            await expect.poll(() => visitsAt(branch).catch(String)).toEqual([7]);
+            await expect.poll(roles).toEqual(['viewer', 'operator']);
+          };
+
+          await install(cluster, ROOT);
+          await undisturbed(cluster, [uri], () => cluster.must('up'));
+          expect(await releasesOf(cluster)).toEqual([RELEASE, RELEASE, RELEASE]);
+          await expectKept();
+          const visits = await visitsAt(uri);
+          const hasVisits = ['-c', `select count(*) = ${visits.length} from visits`];
+          await cluster.up(manifest('every 5s'));
+          const second = await nextBackup(cluster, first);
+          await cluster.up(rarely);
+          await cluster.must('backup', 'verify', first, '--restore', ...hasVisits);
+
+          await cluster.must('down');
+          await install(cluster, old);
+          await cluster.must('up');
+          expect(await releasesOf(cluster)).toEqual([release, release, release]);
+          expect(await visitsAt(uri)).toEqual(visits);
+          await expectKept();
+          await cluster.must('backup', 'verify', second, '--restore', ...hasVisits);
+        });
+
       longTest(
-        'with mixed agents, a failover works, and every command works or refuses',
+        `with mixed agents, a failover works${release === '0.1.0' ? ', and every command works or refuses' : ''}`,
         async () => {
           const { cluster } = await quorumGroup();
           const members = await Promise.all(
@@ -122,8 +200,9 @@ for (const { commit, isLatest, hasRouter } of RELEASES) {
           }
           expect((await writer.verify()).missing).toEqual([]);
 
-          await runEveryCommand(cluster);
-          expect(await releasesOf(cluster)).toEqual(['0.1.0', RELEASE, '0.1.0']);
+          // Beside later agents, the commands would really be carried out, and take the group apart.
+          if (release === '0.1.0') await runEveryCommand(cluster);
+          expect(await releasesOf(cluster)).toEqual([release, RELEASE, release]);
           await cluster.must('sql', '-c', 'insert into visits values (1)');
           await cluster.must('destroy', '--yes');
           expect(describeLeftovers(await cluster.leftovers())).toBe('');
@@ -151,9 +230,9 @@ for (const { commit, isLatest, hasRouter } of RELEASES) {
 
           const visits = await visitsAt(uri);
           // The last round upgrades a stopped cluster.
-          for (const release of isLatest ? [old, ROOT] : [ROOT]) {
+          for (const next of canGoBack ? [old, ROOT] : [ROOT]) {
             await cluster.must('down');
-            await install(cluster, release);
+            await install(cluster, next);
             await cluster.must('up');
             expect(await visitsAt(uri)).toEqual(visits);
           }
@@ -217,8 +296,9 @@ groups:
             await createVisits(uri);
             await cluster.must('backup', '--to', repository);
             await install(cluster, ROOT);
-            // A coordinator of this release can't pass its port on.
-            const restart = /ECONNREFUSED|ECONNRESET|Connection terminated/;
+            // A coordinator of 0.1.0 can't pass its port on.
+            const restart =
+              release === '0.1.0' ? /ECONNREFUSED|ECONNRESET|Connection terminated/ : undefined;
             await undisturbed(cluster, [uri], () => cluster.must('up'), restart);
             expect(await releasesOf(cluster)).toEqual([RELEASE, RELEASE]);
             await cluster.must('down');

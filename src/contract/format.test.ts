@@ -11,8 +11,8 @@ import { STATUS } from './status.ts';
 import { FORMATS } from './testing/formats.ts';
 
 /**
- * Documents and messages that the release at this commit has written, one for each combination of
- * fields that occurred. Only paths, keys and passwords were replaced.
+ * Documents and messages that the release at this commit has written, with each field that
+ * occurred. Only paths, keys, passwords and the names of machines were replaced.
  */
 const writtenBy = (commit: string) =>
   readFileSync(new URL(`testdata/${commit}.jsonl`, import.meta.url), 'utf8')
@@ -21,7 +21,7 @@ const writtenBy = (commit: string) =>
     .map((line) => JSON.parse(line));
 const first = (name: string) => writtenBy('546ee18').find(([one]) => one === name)[1];
 
-describe.each(['546ee18', 'e0737a87'])('what commit %s wrote', (commit) => {
+describe.each(['546ee18', 'e0737a87', '6e4bce50'])('what commit %s wrote', (commit) => {
   const samples = writtenBy(commit).filter(([name]) => name !== 'backup.json');
 
   it('is read, and keeps its fields, so that the release can read it again', () => {
