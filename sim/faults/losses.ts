@@ -47,6 +47,8 @@ async function failTwice(world: World, random: Prng): Promise<string | undefined
       ({ name, incarnation }) => incarnation > (before.members[name]?.incarnation ?? Infinity),
     );
   await clock.run(clock.now + REACTION_MS, isGivenUp);
+  if (world.lost.size === 0 && random.chance(0.5))
+    lose(world, random, before.members[member]!.host);
   if (world.lost.size > 0) await clock.run(clock.now + random.pick([0, 30, 300, 3_000]));
   bringBack(world);
   if (random.chance(0.5)) await clock.run(clock.now + random.int(0, 2_500));

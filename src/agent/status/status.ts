@@ -525,10 +525,11 @@ function promotionReason(record: GroupRecord, reports: Look['reports']): string 
     const failed = promotion?.attempts ?? 0;
     return `${promotion?.candidate} is being promoted in term ${term}${failed === 0 ? '' : `; ${failed === 1 ? 'one try has' : `${failed} tries have`} failed, as \`pgorbit events\` tells`}`;
   }
+  const reportOf = (name: string): MemberReport | null => reports.get(name) ?? null;
   const wait =
     voters.length === 0
-      ? 'the members report their WAL positions'
-      : electionWait(record, (name) => reports.get(name) ?? null);
+      ? ['the members report their WAL positions', ...whyNoSuccessor(record, reportOf)].join('; ')
+      : electionWait(record, reportOf);
   return `a primary is being elected in term ${term}: ${wait}`;
 }
 

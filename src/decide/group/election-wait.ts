@@ -25,7 +25,7 @@ function lackOfData(
     return report.ready
       ? `${name} has not streamed with its new data yet`
       : `the new data of ${name} are not consistent yet`;
-  return report.error === null ? null : `${name} fails (${report.error.message})`;
+  return report.error === null || report.ready ? null : `${name} fails (${report.error.message})`;
 }
 
 /** Why no replica takes over from a primary that is lost: one clause for each. */

@@ -9,6 +9,8 @@ import type { LoggerClient } from '../../wal/logger/client.ts';
 import type { LoggerStatus } from '../../wal/logger/logger.ts';
 import { MemberBase, type MemberEnvironment, type Orders } from '../base.ts';
 import { holdingOf, type Place } from '../place.ts';
+import { requireSource } from '../require-source.ts';
+import type { Endpoint } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import type { Facts, Step } from './next-step.ts';
 import type { LoggerProcess } from './process.ts';
@@ -183,6 +185,7 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
       case 'make-folder':
         return await this.#makeFolder();
       case 'set-aside':
+        await requireSource(this.orders, (upstream) => this.#listens(upstream));
         return await this.storage.setAside(this.orders.record.kept);
       case 'start':
         return await this.#start();
@@ -197,6 +200,12 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
       case 'remove':
         return await this.#remove();
     }
+  }
+
+  #listens({ address, port }: Endpoint): Promise<boolean> {
+    return new Promise((resolve) => {
+      this.environment.machine.knock(address, port, STATUS_MS, (failure) => resolve(!failure));
+    });
   }
 
   async #makeFolder(): Promise<void> {

@@ -6,6 +6,9 @@ import { PgorbitError } from '../../system/errors.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { covers } from '../../decide/group/context.ts';
 import { withSettings } from '../../engine/accounts.ts';
+import { isAway } from '../../engine/sql.ts';
+import type { Endpoint } from '../../model/record.ts';
+import { requireSource } from '../require-source.ts';
 import { mayKeepWriting } from './may-write.ts';
 import type { Member } from './member.ts';
 import type { Step } from './next-step.ts';
@@ -91,6 +94,8 @@ export async function perform(
       await rewindMember(member, signal);
       return null;
     case 'set-aside':
+      await requireSource(member.orders, (upstream) => answers(member, upstream));
+      signal.throwIfAborted();
       await setAside(member);
       return null;
     case 'start':
@@ -235,4 +240,16 @@ function noteOwnShutdown({ observation, orders, memory }: Member): void {
 async function noteAstray({ environment: { machine }, place, orders }: Member): Promise<void> {
   const runtime = await machine.readRuntime(place.homeDir).catch(ifRuntimeDamaged(orders.record));
   await machine.writeRuntime(place.homeDir, { ...runtime, astray: orders.record.incarnation });
+}
+
+async function answers(member: Member, server: Endpoint): Promise<boolean> {
+  const session = member.connections.to(server);
+  try {
+    await session.isInRecovery();
+    return true;
+  } catch (error) {
+    return !isAway(error);
+  } finally {
+    await session.close();
+  }
 }

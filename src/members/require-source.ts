@@ -1,0 +1,24 @@
+/**
+ * Keeps the data of a voter until new ones can be had. If the primary is lost, the election of the
+ * next one may need them (decide/group/recall.ts).
+ */
+import type { Endpoint } from '../model/record.ts';
+import { PgorbitError } from '../system/errors.ts';
+import type { Orders } from './base.ts';
+
+/**
+ * @param answers whether the server at this endpoint answers
+ * @throws `host-unreachable` if the data may still vote, and the upstream does not answer
+ */
+export async function requireSource(
+  { goal, record }: Pick<Orders, 'goal' | 'record'>,
+  answers: (upstream: Endpoint) => Promise<boolean>,
+): Promise<void> {
+  const mayVote = record.role !== 'standby' && record.former?.replacedBy === record.incarnation;
+  if (goal.kind !== 'follow' || !mayVote || record.joined || (await answers(goal.upstream))) return;
+  throw new PgorbitError(
+    'host-unreachable',
+    `${record.name} keeps its data while ${goal.upstream.member} is unavailable`,
+    { hint: 'it gets new data as soon as a primary answers' },
+  );
+}
