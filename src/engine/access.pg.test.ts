@@ -5,7 +5,7 @@ import { Client } from 'pg';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { SecretsDocument } from '../model/spec.ts';
 import { setUpAccounts } from './accounts.ts';
-import { SqlSession, superuserSettings } from './sql.ts';
+import { SqlSession } from './sql.ts';
 import { INVALID, VALID } from './testing/access-rules.ts';
 import { makeInstance, PASSWORD, testEngines, type Instance } from './testing/scratch.ts';
 import { temporaryFolder } from '../system/testing/fixtures.ts';
@@ -98,7 +98,8 @@ describe.each(await testEngines(home))('PostgreSQL $version', (engine) => {
 
   test('the agent can connect even if a missing library or an event trigger refuses every login', async () => {
     const login = { host: '127.0.0.1', port: instance.port, ...secrets.agent };
-    const settings = superuserSettings(engine.major);
+    const { major } = engine;
+    const client = { ...secrets.superuser, plain: true };
     const refuse =
       engine.major < 17
         ? "alter database postgres set session_preload_libraries = 'missing'"
@@ -112,10 +113,10 @@ describe.each(await testEngines(home))('PostgreSQL $version', (engine) => {
       const session = new SqlSession({ ...login, ...how });
       await session.query(statement).finally(() => session.close());
     };
-    await run(refuse, { settings });
-    await expect(run('select 1', { plain: true })).rejects.toThrow(/missing|nobody gets in/);
-    await run(admit, { settings });
-    await run('select 1', { plain: true });
+    await run(refuse, { major });
+    await expect(run('select 1', client)).rejects.toThrow(/missing|nobody gets in/);
+    await run(admit, { major });
+    await run('select 1', client);
   });
 
   test('the replication account cannot read a database, even by logical replication', async () => {

@@ -2,6 +2,7 @@
 import { createHmac, randomBytes } from 'node:crypto';
 import { ownAccounts } from '../model/adoption.ts';
 import type { Account, Accounts, SecretsDocument } from '../model/spec.ts';
+import { LOGIN_TRIGGERS, roleSettings } from '../wire/own-settings.ts';
 import { formatVerifier, makeVerifier, MOST_ITERATIONS, parseVerifier } from '../wire/scram.ts';
 import { asOwn } from './own-transaction.ts';
 import { quoteIdent } from './quote.ts';
@@ -85,6 +86,7 @@ export async function setUpAccounts(
   // These commits must not wait for replicas, which may be unable to connect until the new
   // replication password is committed. If a failover loses a change, the agent repeats it.
   await sql.query('set synchronous_commit = local');
+  const settings = await roleSettingsOn(sql);
   for (const key of ['superuser', 'replication', 'monitor', 'agent'] as const) {
     const { user, password } = secrets[key];
     const [found] = await sql.query<{ stored: string | null }>(
@@ -99,25 +101,35 @@ export async function setUpAccounts(
     )
       continue;
     const limits = key === 'superuser' ? '' : " connection limit -1 valid until 'infinity'";
-    await change(
-      sql,
-      `${found === undefined ? 'create' : 'alter'} role ${quoteIdent(user)} with ${ATTRIBUTES[key]}${limits} password '${verifier(password, saltOf(secrets, user))}'`,
-    );
+    const role = `role ${quoteIdent(user)}`;
+    const statements = [
+      `${found === undefined ? 'create' : 'alter'} ${role} with ${ATTRIBUTES[key]}${limits} password '${verifier(password, saltOf(secrets, user))}'`,
+      ...(connecting(secrets).includes(user) ? [`alter ${role} reset all`] : []),
+      ...(key === 'superuser' ? [] : settings.map((setting) => `alter ${role} set ${setting}`)),
+    ];
+    await change(sql, statements.join('; '));
   }
   await change(sql, `grant pg_monitor to ${quoteIdent(secrets.monitor.user)}`);
   await openDatabase(sql, secrets);
-  const changed = await sql.query<{ role: string; database: string | null }>(
+  const changed = await sql.query<{ role: string; database: string }>(
     `select a.rolname as role, d.datname as database from pg_db_role_setting s
-     join pg_roles a on a.oid = s.setrole left join pg_database d on d.oid = s.setdatabase
+     join pg_roles a on a.oid = s.setrole join pg_database d on d.oid = s.setdatabase
      where a.rolname = any($1)`,
     [connecting(secrets)],
   );
   for (const { role, database } of changed)
     await change(
       sql,
-      `alter role ${quoteIdent(role)}${database === null ? '' : ` in database ${quoteIdent(database)}`} reset all`,
+      `alter role ${quoteIdent(role)} in database ${quoteIdent(database)} reset all`,
     );
   await sql.query('reset synchronous_commit');
+}
+
+async function roleSettingsOn(sql: Sql): Promise<string[]> {
+  const [row] = await sql.query<{ major: number }>(
+    "select current_setting('server_version_num')::int / 10000 as major",
+  );
+  return roleSettings(row!.major);
 }
 
 const change = (sql: Sql, statement: string): Promise<unknown> => sql.query(asOwn(statement));
@@ -150,7 +162,13 @@ export const withSettings = (
   secrets: SecretsDocument,
   all: readonly SessionSettings[],
 ): SessionSettings[] =>
-  all.filter(({ role }) => role !== null && connecting(ownAccounts(secrets)).includes(role));
+  all
+    .filter(({ role }) => role !== null && connecting(ownAccounts(secrets)).includes(role))
+    .map((one) => ({
+      ...one,
+      settings: one.settings.filter((setting) => !roleSettings(LOGIN_TRIGGERS).includes(setting)),
+    }))
+    .filter(({ settings }) => settings.length > 0);
 
 /** Changes the password of an existing account. */
 export async function setPassword(sql: Sql, { user, password }: Account): Promise<void> {
@@ -182,13 +200,16 @@ export async function accountsAreSet(sql: Sql, secrets: SecretsDocument): Promis
        rolcanlogin and rolconnlimit = -1 and coalesce(rolvaliduntil, 'infinity') = 'infinity'
          and (rolsuper or rolname <> $2) and (rolreplication or rolname <> $3)
          and (rolname <> $4 or pg_has_role(r.oid, 'pg_monitor', 'usage'))
-         and coalesce(datallowconn and has_database_privilege(r.oid, d.oid, 'connect'), false) as able
+         and coalesce(datallowconn and has_database_privilege(r.oid, d.oid, 'connect'), false)
+         and (current_setting('server_version_num')::int < ${LOGIN_TRIGGERS * 10_000} or exists (
+           select from pg_db_role_setting where setrole = r.oid and setdatabase = 0 and setconfig @> $5::text[])) as able
      from pg_authid r left join pg_database d on datname = 'postgres' where rolname = any($1)`,
     [
       Object.keys(ATTRIBUTES).map((key) => secrets[key as keyof Accounts].user),
       secrets.agent.user,
       secrets.replication.user,
       secrets.monitor.user,
+      roleSettings(LOGIN_TRIGGERS),
     ],
   );
   const rowOf = ({ user }: Account) => rows.find(({ name }) => name === user);

@@ -7,6 +7,7 @@ import { DatabaseError } from 'pg';
 import { KEEPS_STATISTICS } from '../model/versions.ts';
 import { eachOf } from '../system/each-of.ts';
 import { sleep } from '../system/lifecycle.ts';
+import { withoutTriggers } from './event-triggers.ts';
 import { asOwn, MARK_AS_OWN } from './own-transaction.ts';
 import type { Sql } from './sql.ts';
 
@@ -109,7 +110,7 @@ export async function finishUpgrade(work: AfterUpgrade): Promise<LeftUndone[]> {
       what: 'update extensions',
       statements: await inAllDatabases<Statement>(work, OUTDATED),
       settings: `set lock_timeout = ${UPDATE_LOCK_MS}`,
-      wrap: asOwn,
+      wrap: (sql) => asOwn(withoutTriggers(sql)),
       sessions: 1,
       attempts: ATTEMPTS,
     })),
@@ -117,7 +118,7 @@ export async function finishUpgrade(work: AfterUpgrade): Promise<LeftUndone[]> {
   ];
   // None of the commits has waited for the voters. This one does, so that no failover undoes them.
   onProgress('wait for the voters');
-  await query(work, 'postgres', MARK_AS_OWN);
+  await query(work, 'postgres', `set local synchronous_commit = on; ${MARK_AS_OWN}`);
   return left;
 }
 

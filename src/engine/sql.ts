@@ -8,11 +8,12 @@ import type { ConnectionOptions } from 'node:tls';
 import { Client, DatabaseError, escapeLiteral, type ClientConfig } from 'pg';
 import { errnoOf, PgorbitError, type ErrorReport } from '../system/errors.ts';
 import { sslRequest } from '../wire/frontend.ts';
+import { LOGIN_TRIGGERS, ownOptions, type OwnSession } from '../wire/own-settings.ts';
 import { tlsTo, type RemoteTls } from '../wire/remote-tls.ts';
 import { cut, login } from './login.ts';
 import { dialled, lookupHost } from '../system/addresses.ts';
 
-export interface SqlTarget {
+export interface SqlTarget extends OwnSession {
   /** An address, or the folder of a Unix socket. */
   host: string;
   port: number;
@@ -28,10 +29,10 @@ export interface SqlTarget {
   tls?: ConnectionOptions | undefined;
   /** Accept a server that asks for the password in another way than SCRAM, or not at all. */
   anyMethod?: boolean | undefined;
-  /** Further settings of the session, such as `jit=off`. */
-  settings?: readonly string[];
-  /** Connect like any other client, with the settings that the role and the database have. */
-  plain?: boolean;
+  /** For a superuser on a server that lacks pgorbit's roles, and whose version may be unknown. */
+  isForeign?: boolean;
+  /** Event triggers fire after the login. For DDL on the users' tables, which pgorbit's triggers guard. */
+  firesTriggers?: boolean;
 }
 
 export interface QueryOptions {
@@ -45,44 +46,11 @@ const CONNECT_TIMEOUT_MS = 2_000;
 const QUERY_TIMEOUT_MS = 5_000;
 const CLOSE_TIMEOUT_MS = 1_000;
 
-/**
- * The settings of pgorbit's own sessions. They are sent in the startup packet, so that they
- * override ALTER ROLE, ALTER DATABASE and the server's configuration.
- */
-export const OWN_SETTINGS = [
-  'statement_timeout=0',
-  'lock_timeout=0',
-  'idle_in_transaction_session_timeout=0',
-  'idle_session_timeout=0',
-  'default_transaction_read_only=off',
-  'role=none',
-  // A user who may create operators or functions in a schema on the search path could run them with
-  // the agent's privileges ("Writing SECURITY DEFINER Functions Safely" in PostgreSQL's manual).
-  'search_path=pg_catalog,pg_temp',
-];
+/** SQLSTATEs undefined_object and insufficient_privilege, for a setting in the startup packet. */
+const SETTING_REFUSED = /^(?:42704|42501)$/;
 
-/**
- * What applications may have set otherwise: node-postgres reads only these forms of dates and
- * bytes, and a standby refuses serializable transactions.
- */
-const AS_EXPECTED = [
-  'datestyle=ISO',
-  'bytea_output=hex',
-  'standard_conforming_strings=on',
-  String.raw`default_transaction_isolation=read\ committed`,
-];
-
-/** Each agent manages its own server, so Citus must not propagate an agent's commands. */
-const ONLY_THIS_NODE = 'citus.enable_ddl_propagation=off';
-
-/**
- * Settings that only a superuser may change. They let the agent connect even if a library is
- * missing or an event trigger refuses every login.
- */
-export const superuserSettings = (major: number): string[] => [
-  'session_preload_libraries=',
-  ...(major >= 17 ? ['event_triggers=off'] : []),
-];
+/** The foreign servers that have refused the settings of PostgreSQL 17. Each refusal is logged there. */
+const olderServers = new Set<string>();
 
 /** SQLSTATE too_many_connections. */
 export const TOO_MANY_CONNECTIONS = '53300';
@@ -241,7 +209,26 @@ export class SqlSession {
     }
   }
 
+  /** A trigger on login fires before a server can be asked for its version. */
   async #login(more: { replication?: 'database' }, lost: () => void): Promise<Client> {
+    const { host, port, user, major, isForeign = false } = this.#target;
+    if (!isForeign || major !== undefined) return this.#loginTo(major, more, lost);
+    const server = `${user}@${host}:${port}`;
+    if (!olderServers.has(server))
+      try {
+        return await this.#loginTo(LOGIN_TRIGGERS, more, lost);
+      } catch (error) {
+        if (!SETTING_REFUSED.test(errnoOf(error) ?? '')) throw error;
+        olderServers.add(server);
+      }
+    return this.#loginTo(LOGIN_TRIGGERS - 1, more, lost);
+  }
+
+  async #loginTo(
+    major: number | undefined,
+    { replication }: { replication?: 'database' },
+    lost: () => void,
+  ): Promise<Client> {
     const target = this.#target;
     const client = new Client({
       host: dialled(target.host),
@@ -251,18 +238,18 @@ export class SqlSession {
       password: target.anyMethod === true ? () => target.password : target.password,
       database: target.database ?? 'postgres',
       application_name: 'pgorbit',
-      ...(target.plain === true
-        ? {}
-        : {
-            options: [...OWN_SETTINGS, ...AS_EXPECTED, ONLY_THIS_NODE, ...(target.settings ?? [])]
-              .map((setting) => `-c ${setting}`)
-              .join(' '),
-          }),
+      // node-postgres takes from the environment what is not named.
+      options: ownOptions({ ...target, major }),
+      client_encoding: 'utf8',
+      sslnegotiation: 'postgres',
       connectionTimeoutMillis: target.connectTimeoutMs ?? CONNECT_TIMEOUT_MS,
       keepAlive: true,
       ssl: target.tls ?? tlsTo(target.host, target.remoteTls) ?? false,
-      ...more,
     } as ClientConfig);
+    // An empty value in the configuration would give way to PGREPLICATION.
+    Object.assign((client as unknown as { connectionParameters: object }).connectionParameters, {
+      replication,
+    });
     // A broken idle connection is not an error: the next query opens another.
     let open = false;
     const end = (): void => {
@@ -271,6 +258,11 @@ export class SqlSession {
     client.on('error', end);
     client.on('end', end);
     await login(client, target.password, target.anyMethod);
+    if (target.firesTriggers === true)
+      await enableTriggers(client).catch((error: unknown) => {
+        cut(client);
+        throw error;
+      });
     open = true;
     return client;
   }
@@ -278,6 +270,12 @@ export class SqlSession {
   #drop(session: Promise<Session>): void {
     if (this.#session === session) this.#session = undefined;
   }
+}
+
+async function enableTriggers(client: Client): Promise<void> {
+  const { rows } = await client.query<{ server_version_num: string }>('show server_version_num');
+  if (Number(rows[0]?.server_version_num) >= LOGIN_TRIGGERS * 10_000)
+    await client.query('set event_triggers = on');
 }
 
 /** Replaces $1, $2 and so on in `text` by literals. Arrays may contain only names. */

@@ -18,6 +18,7 @@ import type { Servers, ServerAddress, ServersOptions, Topology } from './servers
 import { Seats } from './login/seats.ts';
 import { Tunnels } from './login/tunnel.ts';
 import { Outage } from './login/outage.ts';
+import { ownOptions } from '../wire/own-settings.ts';
 
 export interface RouterConfig {
   group: string;
@@ -222,7 +223,10 @@ function loginsOf(config: RouterConfig, servers: Servers): Logins {
 
 /** Opens connections for the router's own queries. */
 export const openProbe =
-  ({ account, remoteTls }: RouterConfig, database = 'postgres'): ServersOptions['probe'] =>
+  (
+    { account, remoteTls }: Pick<RouterConfig, 'account' | 'remoteTls'>,
+    database = 'postgres',
+  ): ServersOptions['probe'] =>
   ({ host, port }, signal) =>
     ClientConnection.connect(
       {
@@ -230,9 +234,7 @@ export const openProbe =
         port,
         ...account,
         applicationName: 'pgorbit router',
-        // Override the defaults, which the database's owner can change. In an encoding such as GBK,
-        // a backslash can be part of a character, so a user name could escape from its quotes.
-        parameters: { database, search_path: 'pg_catalog,pg_temp', client_encoding: 'UTF8' },
+        parameters: { database, options: ownOptions(account) },
         remoteTls: remoteTls ?? undefined,
         timeoutMs: PROBE_MS,
       },

@@ -138,10 +138,7 @@ export class Peers {
       yieldBackend: async () => false,
     };
     // The name comes last, because the others expect answers from whoever has it.
-    for (const sql of [
-      `set search_path = pg_catalog, pg_temp; set idle_session_timeout = 0; listen ${CHANNEL}`,
-      `set application_name = '${NAME}'`,
-    ])
+    for (const sql of [`listen ${CHANNEL}`, `set application_name = '${NAME}'`])
       await backend.run(sql).catch((error: unknown) => {
         backend.close();
         throw error;

@@ -3,6 +3,7 @@ import { parseDataRow, parseError } from './backend.ts';
 import { ClientConnection, UpstreamError } from './client.ts';
 import type { OnPiece } from './copy-out.ts';
 import { copyData, copyDone, query } from './frontend.ts';
+import { REPLICATION_PARAMETERS } from './own-settings.ts';
 
 /**
  * Whether the server does not have the requested WAL segment or history file
@@ -24,7 +25,11 @@ export type Answer =
 const COPY_IN_BYTES = 64 * 1024;
 
 export class ReplicationClient extends ClientConnection {
-  static override readonly parameters = { database: 'replication', replication: 'true' };
+  static override readonly parameters = {
+    database: 'replication',
+    replication: 'true',
+    ...REPLICATION_PARAMETERS,
+  };
 
   /** Runs one replication command. `input` is sent if the server answers with CopyInResponse. */
   async command(text: string, input: Buffer = Buffer.alloc(0)): Promise<Answer> {

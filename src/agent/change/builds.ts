@@ -12,7 +12,7 @@ import {
 } from '../../engine/builds/judge.ts';
 import { librariesIn, questionOf, readNeeds } from '../../engine/builds/needs.ts';
 import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
-import { SqlSession, superuserSettings } from '../../engine/sql.ts';
+import { SqlSession } from '../../engine/sql.ts';
 import type { MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { BuildFinding, BuildQuestion, BuildVerdict, Need, Needs } from '../../model/build.ts';
 import type { ClusterSpec, EngineSpec, GroupSpec } from '../../model/spec.ts';
@@ -263,7 +263,7 @@ function readFrom(
     port,
     connectTimeoutMs: 10_000,
     remoteTls: remoteTlsOf(tls, agent.credentials.identity.ca),
-    settings: superuserSettings(before.engine.version ?? 0),
+    major: before.engine.version ?? undefined,
   };
   return readNeeds((database) => new SqlSession({ ...target, database })).catch(
     (error: unknown) => `${name} does not answer (${toReport(error).message})`,

@@ -41,9 +41,9 @@ export function shardServers(
 ): ShardServers {
   const groupOf = (name: string): GroupStatus => groups.find((one) => one.name === name)!;
   const connectTo =
-    (group: string, host: string, port: number): Connect =>
+    (group: string, host: string, port: number, firesTriggers = false): Connect =>
     (database) =>
-      new SqlSession({ host, port, ...loginOf(group), database, connectTimeoutMs });
+      new SqlSession({ host, port, ...loginOf(group), database, connectTimeoutMs, firesTriggers });
   return {
     primary(name) {
       const { members, primary } = groupOf(name);
@@ -59,7 +59,7 @@ export function shardServers(
       const { routers } = groupOf(gtm);
       const { address, ports } =
         routers.find(({ pid, error }) => pid !== null && error === null) ?? routers[0]!;
-      return connectTo(gtm, address, ports.rw!);
+      return connectTo(gtm, address, ports.rw!, true);
     },
   };
 }

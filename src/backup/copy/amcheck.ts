@@ -8,6 +8,7 @@ import type { CheckResult } from '../../model/report.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import type { Copy } from './copy.ts';
 import { inEachDatabase, PATIENT } from './cut-off.ts';
+import { withoutTriggers } from '../../engine/event-triggers.ts';
 
 /** The longest delay of a timer, 24 days. */
 const ENDLESS = { timeoutMs: 2 ** 31 - 1 };
@@ -79,11 +80,11 @@ function describe(relations: readonly Relation[], faults: readonly string[]): st
 async function install(sql: Sql): Promise<string> {
   // The database may have an older version, or have it in a schema that other roles can write to.
   const schema = 'pgorbit_amcheck';
-  await sql.query('drop extension if exists amcheck cascade', [], PATIENT);
-  await sql.query(`drop schema if exists ${schema} cascade`, [], PATIENT);
-  await sql.query(`create schema ${schema}`, [], PATIENT);
+  await sql.query(withoutTriggers('drop extension if exists amcheck cascade'), [], PATIENT);
+  await sql.query(withoutTriggers(`drop schema if exists ${schema} cascade`), [], PATIENT);
+  await sql.query(withoutTriggers(`create schema ${schema}`), [], PATIENT);
   await sql
-    .query(`create extension amcheck schema ${schema}`, [], PATIENT)
+    .query(withoutTriggers(`create extension amcheck schema ${schema}`), [], PATIENT)
     .catch((cause: unknown) => {
       if (!NOT_INSTALLED.has(errnoOf(cause) ?? '')) throw cause;
       throw new PgorbitError('engine-missing', 'this PostgreSQL lacks the extension amcheck', {

@@ -18,7 +18,7 @@ import {
   stopPostgres,
   type Postmaster,
 } from '../../engine/postmaster.ts';
-import { SqlSession, superuserSettings } from '../../engine/sql.ts';
+import { SqlSession } from '../../engine/sql.ts';
 import { recoverPastTablespaces, type SegmentEdit } from '../../engine/tablespaces.ts';
 import type { Account } from '../../system/account.ts';
 import { exists, readText, writeDurably } from '../../system/durable.ts';
@@ -190,7 +190,8 @@ export class Copy {
       password: '',
       database,
       connectTimeoutMs: 60_000,
-      settings: [...superuserSettings(engine.major), 'session_replication_role=replica'],
+      major: engine.major,
+      settings: ['session_replication_role=replica'],
     });
   }
 

@@ -252,8 +252,19 @@ async function start(
   });
 }
 
-function connect({ superuser }: RecoverOptions, socketDir: string, database: string): SqlSession {
-  return new SqlSession({ host: socketDir, port: PORT, user: superuser, password: '', database });
+function connect(
+  { superuser, engine: { major } }: RecoverOptions,
+  socketDir: string,
+  database: string,
+): SqlSession {
+  return new SqlSession({
+    host: socketDir,
+    port: PORT,
+    user: superuser,
+    password: '',
+    database,
+    major,
+  });
 }
 
 /** Waits if the target is so recent that its WAL is still on the way to the archive. */

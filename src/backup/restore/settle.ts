@@ -1,6 +1,7 @@
 /** Changes the parts of a restored database system that must differ from the original. */
 import type { SqlSession } from '../../engine/sql.ts';
 import { setUpAccounts } from '../../engine/accounts.ts';
+import { withoutTriggers } from '../../engine/event-triggers.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 
@@ -23,7 +24,7 @@ export async function settleCopy(
     for (const { database, name } of rows) {
       const session = connect(database);
       try {
-        await session.query(`alter subscription ${quoteIdent(name)} disable`);
+        await session.query(withoutTriggers(`alter subscription ${quoteIdent(name)} disable`));
       } finally {
         await session.close();
       }

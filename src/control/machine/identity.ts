@@ -31,6 +31,7 @@ import { withNamedCluster } from '../cluster.ts';
 import type { Control } from '../control.ts';
 import { readJson, writeJson } from './files.ts';
 import { AGENT_CONFIG, type AgentConfig, type ClusterFile } from '../../contract/home.ts';
+import { AGENT_ROLE } from '../../wire/own-settings.ts';
 
 /**
  * Creates the missing certificates and configuration files for the agents in `file` and for the
@@ -141,7 +142,7 @@ export function drawSecrets(superuser = 'postgres'): SecretsDocument {
   const account = (user: string) => ({ user, password: drawPassword() });
   return {
     superuser: account(superuser),
-    agent: account('pgorbit_agent'),
+    agent: account(AGENT_ROLE),
     replication: account('pgorbit_replication'),
     monitor: account('pgorbit_monitor'),
   };

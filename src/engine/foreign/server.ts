@@ -26,6 +26,7 @@ export function foreignTarget({ tls, ...server }: SourceServer): SqlTarget {
   return {
     ...server,
     anyMethod: true,
+    isForeign: true,
     ...(tls !== null && { tls: tlsOptions(server.host, tls) }),
   };
 }

@@ -6,7 +6,7 @@ import { createInterface } from 'node:readline';
 import { cleanEnvironment } from '../../system/environment.ts';
 import { readTail } from '../../system/files.ts';
 import { readText } from '../../system/durable.ts';
-import { OWN_SETTINGS } from '../sql.ts';
+import { ownOptions } from '../../wire/own-settings.ts';
 import type { Obstacle } from './findings.ts';
 import { PORTS, type Site, type UpgradeJob } from './job.ts';
 
@@ -51,7 +51,7 @@ export async function pgUpgrade(run: PgUpgradeRun): Promise<Obstacle | null> {
         ...cleanEnvironment(),
         // pg_ctl waits a minute by default, which a shutdown with many relations may exceed.
         PGCTLTIMEOUT: '3600',
-        PGOPTIONS: OWN_SETTINGS.map((setting) => `-c ${setting}`).join(' '),
+        PGOPTIONS: ownOptions({ major: builds.old.major }),
         ...run.environment,
       },
       stdio: ['ignore', 'pipe', 'pipe'],

@@ -10,7 +10,7 @@ import { AUTO_CONF_FILE } from '../config.ts';
 import { explainStartFailure } from '../explain.ts';
 import { isolation } from '../isolation.ts';
 import { readPidFile } from '../pidfile.ts';
-import { SqlSession, superuserSettings } from '../sql.ts';
+import { SqlSession } from '../sql.ts';
 import { PORTS, type Build, type Site } from './job.ts';
 import { settingLines } from './new-system.ts';
 
@@ -129,7 +129,8 @@ export class ScratchServer {
       password: '',
       database,
       connectTimeoutMs: 60_000,
-      settings: [...superuserSettings(build.major), 'session_replication_role=replica'],
+      major: build.major,
+      settings: ['session_replication_role=replica'],
     });
     try {
       return await work(sql);

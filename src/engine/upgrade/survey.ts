@@ -3,8 +3,8 @@ import { readdir } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { AUTO_CONF_FILE, CONFIG_FILE } from '../config.ts';
 import { isProtected } from '../settings.ts';
-import { SqlSession, superuserSettings } from '../sql.ts';
 import type { Builds, UpgradeJob } from './job.ts';
+import { SqlSession } from '../sql.ts';
 
 export const PATIENT = { timeoutMs: 600_000 };
 
@@ -152,7 +152,8 @@ export async function onPrimary<T>(
     ...job.agent,
     database,
     connectTimeoutMs: 60_000,
-    settings: [...superuserSettings(job.builds.running.major), 'jit=off'],
+    major: job.builds.running.major,
+    settings: ['jit=off'],
   });
   try {
     return await work(sql);

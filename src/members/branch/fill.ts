@@ -4,7 +4,6 @@ import type { BranchFile } from '../../contract/copies.ts';
 import type { Marker } from '../../contract/member-files.ts';
 import { storageHostOf, volumeOf } from '../../decide/group/on-volume.ts';
 import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
-import { superuserSettings } from '../../engine/sql.ts';
 import type { BranchData } from '../../model/branch.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
 import type { GroupSpec } from '../../model/spec.ts';
@@ -109,10 +108,10 @@ async function serverOf(
 ): Promise<NonNullable<Source['server']>> {
   const { secrets } = context.documents();
   const at = { host, port, remoteTls: remoteTlsOf(serverTls(group.settings), context.ca()) };
-  const settings = superuserSettings((await context.engine(group.name)).major);
+  const { major } = await context.engine(group.name);
   return {
     member: name,
-    connect: () => new SqlClient({ ...at, ...secrets.agent, settings, connectTimeoutMs: 5_000 }),
+    connect: () => new SqlClient({ ...at, ...secrets.agent, major, connectTimeoutMs: 5_000 }),
     replication: { ...at, ...secrets.replication, applicationName: 'pgorbit branch' },
     dir: volume && volumeMemberDir(volume.path, context.cluster, group.name, name),
   };

@@ -6,7 +6,7 @@ import type { BranchFile } from '../../contract/copies.ts';
 import { engineOfCluster } from '../../engine/builds/chosen.ts';
 import type { Engine } from '../../engine/find.ts';
 import { serverTls, type ServerTls } from '../../engine/server-tls.ts';
-import { SqlSession, superuserSettings } from '../../engine/sql.ts';
+import { SqlSession } from '../../engine/sql.ts';
 import { listenAddresses } from '../../system/addresses.ts';
 import { readText } from '../../system/durable.ts';
 import { cleanEnvironment } from '../../system/environment.ts';
@@ -134,7 +134,7 @@ export async function awaitAdmission(
     ...copy.socket,
     ...accountOn(secret, superuser),
     connectTimeoutMs: RELOAD_MS,
-    settings: superuserSettings(engine.major),
+    major: engine.major,
   });
   try {
     for (const end = performance.now() + RELOAD_MS; ; await sleep(POLL_MS)) {

@@ -1,12 +1,12 @@
 /** The agent's connections to a member's server, and to other members on its behalf. */
 import { foreignTarget } from '../../engine/foreign/server.ts';
-import { superuserSettings } from '../../engine/sql.ts';
 import type { Endpoint } from '../../model/record.ts';
 import type { Account } from '../../model/spec.ts';
 import { errnoOf } from '../../system/errors.ts';
 import type { PostgresClient } from './client.ts';
 import type { Member } from './member.ts';
 import { sourceAt } from './source.ts';
+import { LOGIN_TRIGGERS } from '../../wire/own-settings.ts';
 
 /** SQLSTATE invalid_password ("PostgreSQL Error Codes"). */
 const WRONG_PASSWORD = '28P01';
@@ -39,7 +39,7 @@ export class Connections {
     const { agent, adoption } = this.#member.environment.secrets;
     // An adoption keeps no former passwords, so a new one is not found by trying.
     const user = `${agent.user} ${adoption?.server.password}`;
-    const target = `${this.#port} ${this.#passwordsBack} ${this.#byAddress} ${user} ${superuserSettings(this.#ownMajor).length}`;
+    const target = `${this.#port} ${this.#passwordsBack} ${this.#byAddress} ${user} ${this.#ownMajor >= LOGIN_TRIGGERS}`;
     if (this.#own?.target !== target) {
       void this.#own?.client.close();
       this.#own = { client: this.toSelf(), target };
@@ -128,6 +128,8 @@ export class Connections {
     const { environment, orders, place } = this.#member;
     const source = sourceAt(environment.secrets, endpoint);
     const isOwn = endpoint.member === place.member && endpoint.site === undefined;
+    const major = isOwn ? this.#ownMajor : orders.engine.major;
+    const isSuperuser = !plain || environment.secrets.adoption !== undefined;
     return environment.machine.connect({
       host: endpoint.address,
       port: endpoint.port,
@@ -136,7 +138,7 @@ export class Connections {
       // A source may lack this database. The first primary creates it.
       database:
         (database === 'postgres' && environment.secrets.adoption?.server.database) || database,
-      settings: superuserSettings(isOwn ? this.#ownMajor : orders.engine.major),
+      major: isSuperuser ? major : undefined,
       remoteTls: source ? undefined : orders.tls?.remote,
       plain,
     });

@@ -30,8 +30,7 @@ const POSITION = `select case when pg_catalog.pg_is_in_recovery() then pg_catalo
 const COUNTED_POSITION = `${POSITION} from pg_catalog.pg_am limit 1`;
 const COUNT_EVERY_MS = 400;
 const EXECUTE = 'execute facts';
-const SETTINGS = `set search_path = pg_catalog, pg_temp; set plan_cache_mode = force_generic_plan;
-  set jit = off; set default_transaction_isolation = 'read committed'`;
+const SETTINGS = 'set plan_cache_mode = force_generic_plan; set jit = off';
 
 /**
  * If the last record ends at a page boundary, the primary reports the position after the next page

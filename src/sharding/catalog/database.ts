@@ -100,7 +100,7 @@ export class Database {
     if (this.#control === null) {
       const opening = this.#connect(GTM).then(async (backend) => {
         backend.user = this.#listener();
-        await backend.run(`set search_path = pg_catalog, pg_temp; listen ${CHANNEL}`);
+        await backend.run(`listen ${CHANNEL}`);
         await this.#load(backend, true);
         return backend;
       });

@@ -6,6 +6,7 @@
 import type { Sql } from '../../engine/sql.ts';
 import { FIRST_USER_OID } from './definitions.sql.ts';
 import { OWN_STATEMENT } from './proofs.ts';
+import { withoutTriggers } from '../../engine/event-triggers.ts';
 
 /**
  * The guards raise assert_failure, because WHEN OTHERS does not catch that. A coordinator recognizes
@@ -169,7 +170,9 @@ export async function guardOldTables(datanode: Sql): Promise<void> {
     `select oid from pg_class c where ${NEEDS_GUARDS} and not ${HAS_GUARDS}`,
   );
   for (const { oid } of tables)
-    await datanode.query(`set local lock_timeout = '500ms'; select pgxc_guard_table(${oid})`);
+    await datanode.query(
+      withoutTriggers(`set local lock_timeout = '500ms'; select pgxc_guard_table(${oid})`),
+    );
 }
 
 /**

@@ -2,7 +2,8 @@
  * Makes the groups of a sharded cluster the nodes of Citus: the gtm becomes its coordinator, and the
  * datanodes become its workers. Citus keeps a separate list of nodes in each database.
  */
-import { OWN_SETTINGS, type Sql } from '../../engine/sql.ts';
+import type { Sql } from '../../engine/sql.ts';
+import { UNHINDERED } from '../../wire/own-settings.ts';
 import { CHANNEL } from '../catalog/definitions.sql.ts';
 import { holdDefinitions, refuseUsed, tablesOf } from '../catalog/membership.ts';
 import { areListed, confirmLocks, within, type Connect, type Primary } from '../catalog/servers.ts';
@@ -17,7 +18,7 @@ const OWNER = 'pgorbit_citus';
 const SLOW = { timeoutMs: 3_600_000 };
 
 /** These override ALTER DATABASE SET, by which a database owner could hijack Citus's sessions. */
-const OWNER_SETTINGS = [...OWN_SETTINGS, 'synchronous_commit=on'];
+const OWNER_SETTINGS = [...UNHINDERED, 'synchronous_commit=on'];
 
 const INSTALL = `
 do $$ begin
@@ -32,7 +33,9 @@ create extension if not exists citus`;
 /** Runs `work` as OWNER, so that Citus can reach the other nodes, and closes the session. */
 export const asOwner = <T>(session: Sql, work: (sql: Sql) => Promise<T>): Promise<T> =>
   within(session, async (sql) => {
-    await sql.query(`set role ${OWNER}; set citus.enable_ddl_propagation = on`);
+    // Citus has an event trigger of its own.
+    await sql.query(`set role ${OWNER}; set citus.enable_ddl_propagation = on;
+      select set_config(name, 'on', false) from pg_settings where name = 'event_triggers'`);
     return work(sql);
   });
 

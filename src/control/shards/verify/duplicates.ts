@@ -5,6 +5,7 @@
 import type { Finding } from './faults.ts';
 import { batchesOf, type Sessions } from './sessions.ts';
 import type { StoredTable } from './tables.ts';
+import { withoutTriggers } from '../../../engine/event-triggers.ts';
 
 interface LooseIndex {
   name: string;
@@ -43,7 +44,7 @@ export async function findDuplicates(sessions: Sessions, table: StoredTable): Pr
   for (const { name, keys, condition, order } of await catalog.query<LooseIndex>(LOOSE, [
     table.oid,
   ])) {
-    await catalog.query('create temporary table keys (key text[], node text)');
+    await catalog.query(withoutTriggers('create temporary table keys (key text[], node text)'));
     const texts = keys.map((key) => `(${key})::text`).join(', ');
     const query = `select array[${texts}]::text as key from only ${table.relation} where ${condition}`;
     for (const node of table.distribution.nodes)
@@ -60,7 +61,7 @@ export async function findDuplicates(sessions: Sessions, table: StoredTable): Pr
         window equal as (order by ${order})) as sorted
       where rank < number limit 1`,
     );
-    await catalog.query('drop table pg_temp.keys');
+    await catalog.query(withoutTriggers('drop table pg_temp.keys'));
     if (first === undefined) continue;
     const message = `the unique index ${name} has duplicates (rows: ${first.rows}), such as ${first.example}`;
     found.push({ kind: 'duplicate', node: null, rows: first.rows, message });

@@ -1,4 +1,5 @@
 /** Installs pgorbit's status views in every database of a group. The primary's agent runs this. */
+import { withoutTriggers } from '../../../engine/event-triggers.ts';
 import { asOwn } from '../../../engine/own-transaction.ts';
 import type { Sql } from '../../../engine/sql.ts';
 import { PgorbitError } from '../../../system/errors.ts';
@@ -124,12 +125,14 @@ export async function installViews(
       await within(connect(name), async (sql) => {
         await install(sql, name);
         if (isDatanode) {
-          await sql.query(SET_UP_DATANODE);
+          await sql.query(withoutTriggers(SET_UP_DATANODE));
           await guardOldTables(sql);
         }
-        if (group.sharding && !group.usesCitus) await sql.query(SET_UP_MOVES);
+        if (group.sharding && !group.usesCitus) await sql.query(withoutTriggers(SET_UP_MOVES));
         if (group.sharding)
-          await sql.query((group.usesCitus ? SET_UP_GTM : SET_UP_CATALOG) + SET_UP_NODES);
+          await sql.query(
+            withoutTriggers((group.usesCitus ? SET_UP_GTM : SET_UP_CATALOG) + SET_UP_NODES),
+          );
       });
       known.add(oid);
     } catch (error) {
@@ -156,5 +159,5 @@ export async function install(sql: Sql, database: string): Promise<void> {
   }
   // Several statements in one simple query are one transaction ("Multiple Statements in a Simple
   // Query"), and run on one connection.
-  await sql.query(asOwn(installSql(present).join(';\n')));
+  await sql.query(asOwn(withoutTriggers(installSql(present).join(';\n'))));
 }

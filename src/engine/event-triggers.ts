@@ -1,0 +1,20 @@
+/**
+ * Keeps the users' event triggers from firing for pgorbit's DDL. From PostgreSQL 17 on, its sessions
+ * turn them off. Before that, session_replication_role would not stop those that are enabled ALWAYS,
+ * so they are disabled within the transaction, where no other session sees it. The catalog is
+ * changed directly, because a database may lack PL/pgSQL.
+ */
+
+const PAUSE = `with paused as (
+  update pg_catalog.pg_event_trigger t set evtenabled = 'D' from pg_catalog.pg_event_trigger old
+  where old.oid = t.oid and t.evtenabled <> 'D' and not starts_with(t.evtname, 'pgxc_')
+    and current_setting('event_triggers', true) is distinct from 'off'
+  returning t.oid, old.evtenabled)
+select set_config('pgorbit.paused', coalesce(json_object_agg(oid, evtenabled), '{}')::text, true) from paused`;
+
+const RESUME = `update pg_catalog.pg_event_trigger set evtenabled = value::"char"
+from json_each_text(current_setting('pgorbit.paused')::json) where oid = key::oid`;
+
+/** For a superuser's own session. Several statements in one simple query are one transaction. */
+export const withoutTriggers = (statements: string): string =>
+  `${PAUSE};\n${statements}\n;${RESUME}`;
