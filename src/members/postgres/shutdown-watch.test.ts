@@ -115,6 +115,19 @@ it('ends a WAL sender that keeps the checkpoint from beginning', () => {
   ).toEqual([4, { do: 'end', stuck: [stuck] }]);
 });
 
+it('waits up to a minute for an archiver that works through a backlog, but not for one that fails', () => {
+  const archiver = (title: (second: number) => string) =>
+    firstVerdict((now) => ({
+      control: 'shut down',
+      children: [{ ...child(3, 'archiver', 'sleeping'), title: title(Math.floor(now / 1_000)) }],
+    }));
+  const segment = (number: number) => `00000001${String(number).padStart(16, '0')}`;
+  expect(archiver((second) => `archiver archiving ${segment(second)}`)?.[0]).toBe(63);
+  expect(
+    archiver((second) => `archiver ${second % 2 ? 'failed on' : 'archiving'} ${segment(1)}`)?.[0],
+  ).toBe(4);
+});
+
 it('waits 4 s for archive_command, and for a suspended postmaster', () => {
   const refused = (now: number) => (now % 500 === 0 ? [] : [child(now, 'backend', 'running')]);
   const archiving = (now: number) => ({

@@ -53,6 +53,8 @@ export class ShutdownWatch {
   #time = 0;
   #progressAt = 0;
   #seen = new Map<number, { runs: number; ranAt: number; since: number }>();
+  /** The file that the archiver has named last. It stays the same while archive_command fails. */
+  #archiving: string | undefined;
   readonly #terminatedAt = new Map<number, number>();
 
   /** Gives the server its time again, after something was done about it. */
@@ -76,6 +78,7 @@ export class ShutdownWatch {
     const usesDisk = (one: ServerChild): boolean =>
       one.state === 'blocked' && (hasRun(one) || isDiskSlow) && this.#time < STANDSTILL_MS;
     if (backends.length > 0 ? backends.some(usesDisk) : writers.some(writes)) this.restart();
+    if (this.#archivesNext(of('archiver'), control)) this.restart();
     const quiet = this.#time - this.#progressAt;
 
     if (look.isPostmasterSuspended && quiet >= STUCK_MS && !isDiskSlow)
@@ -97,6 +100,13 @@ export class ShutdownWatch {
     return of('archiver').length > 0
       ? { do: 'give-up', why: 'its archive_command has not finished, so some WAL is not archived' }
       : { do: 'give-up', why: 'it does not exit although its checkpoint is written' };
+  }
+
+  /** An archive with a gap is worse than a longer shutdown, so a backlog is waited for. */
+  #archivesNext(archivers: readonly ServerChild[], control: string | null): boolean {
+    const before = this.#archiving;
+    this.#archiving = archivers[0]?.title.match(/\b[\dA-F]{8}\S*$/)?.[0] ?? before;
+    return control === 'shut down' && this.#archiving !== before && this.#time < STANDSTILL_MS;
   }
 
   #judgeSenders(senders: readonly ServerChild[], { isAwaited }: Look): Verdict {
