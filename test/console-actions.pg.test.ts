@@ -1,13 +1,13 @@
 /** Every action of the console, with its previews and refusals, in a group on local storage. */
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { ActionRequest, Order, Run } from '../src/console/api/actions.ts';
+import type { ActionRequest, Run } from '../src/console/api/actions.ts';
 import type { Branches, BranchUri, BranchUsage } from '../src/console/api/branches.ts';
 import { askMember } from './support/ask.ts';
 import { openView, TestBrowser } from './support/browser.ts';
 import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf } from './support/connect.ts';
-import { carryOut, GIVEN_UP, Script } from './support/console-actions.ts';
+import { carryOut, Script } from './support/console-actions.ts';
 import { quorumManifest } from './support/manifest.ts';
 
 let cluster: TestCluster;
@@ -73,21 +73,17 @@ test("previews refuse with the cluster's own reasons, and change nothing", async
 test('an order runs once, and not at all after the primary has changed', async () => {
   const to = await replica();
   const restart = await script.ready({ kind: 'restart', member: to });
-  let order: Order;
-  let run: Run;
-  do {
-    await cluster.waitHealthy();
-    const preview = await script.ready({ kind: 'switchover' });
-    ({ order } = preview);
-    expect(order.request).toEqual({ kind: 'switchover', to });
-    expect(preview.effect.last).toBeUndefined();
-    const send = async (): Promise<string> =>
-      (await script.ask<Run>('actions/run', preview.order)).body.id;
-    await expect
-      .poll(() => Promise.all([send(), send(), send()]))
-      .toEqual([order.id, order.id, order.id]);
-    run = await script.ended(order);
-  } while (GIVEN_UP.test(run.error?.message ?? ''));
+  await cluster.waitHealthy();
+  const preview = await script.ready({ kind: 'switchover' });
+  const { order } = preview;
+  expect(order.request).toEqual({ kind: 'switchover', to });
+  expect(preview.effect.last).toBeUndefined();
+  const send = async (): Promise<string> =>
+    (await script.ask<Run>('actions/run', preview.order)).body.id;
+  await expect
+    .poll(() => Promise.all([send(), send(), send()]))
+    .toEqual([order.id, order.id, order.id]);
+  const run = await script.ended(order);
   expect(run).toMatchObject({
     state: 'done',
     steps: [{ text: expect.stringContaining(`to ${to}`) }],

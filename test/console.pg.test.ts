@@ -8,7 +8,7 @@ import { askMember } from './support/ask.ts';
 import { accessibilityFaults, openView, TestBrowser } from './support/browser.ts';
 import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf } from './support/connect.ts';
-import { carryOut, GIVEN_UP, start } from './support/console-actions.ts';
+import { carryOut, start } from './support/console-actions.ts';
 import { sharedManifest } from './support/manifest.ts';
 import { EVERYTHING } from './support/versions.ts';
 
@@ -100,8 +100,7 @@ test('a switchover needs a second click, and closes the connections that it name
   try {
     await openView(page, 'actions/switchover');
     const row = openRow(page);
-    const choose = (): Promise<void> => row.getByRole('button', { name: to, exact: true }).click();
-    await choose();
+    await row.getByRole('button', { name: to, exact: true }).click();
     await row.getByText(`pgorbit switchover --to ${to} --cluster test`).waitFor();
     const first = row.getByRole('button', { name: `Switch over to ${to}…` });
     const arm = async (): Promise<string[]> => {
@@ -112,13 +111,7 @@ test('a switchover needs a second click, and closes the connections that it name
     await expectAccessible(page);
     expect((await cluster.events()).filter(({ kind }) => kind === 'console-action')).toEqual([]);
 
-    let outcome = await carryOut(row);
-    while (GIVEN_UP.test(outcome)) {
-      await row.getByRole('button', { name: 'Back to the preview' }).click();
-      await choose();
-      outcome = await carryOut(row);
-    }
-    expect(outcome).toContain('Done in');
+    expect(await carryOut(row)).toContain('Done in');
     expect((await cluster.primary()).name).toBe(to);
     await expect(client.query('select')).rejects.toThrow(/terminat|not queryable|ECONNRESET|EPIPE/);
   } finally {

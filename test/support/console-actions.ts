@@ -9,9 +9,6 @@ import type { TestCluster } from './cluster.ts';
 const LONG = { timeout: 150_000 };
 const POLL = { ...LONG, interval: 200 };
 
-/** The agents give a switchover up if a busy machine delays the replica's reports. */
-export const GIVEN_UP = /it does not stream from|became unavailable while/;
-
 /**
  * Clicks the main button until the action has started. On a busy machine the cluster may change
  * after a preview, and the page then asks for a new confirmation.
