@@ -115,7 +115,10 @@ function refusalIn(error: unknown): Refusal | null {
         message: 'all connections are in use',
         hint: 'end sessions that nobody needs (`select * from pg_stat_activity`), or `pgorbit set max_connections=N`',
       }
-    : { message: error.message, hint: "the server's log has the details" };
+    : {
+        message: error.message,
+        hint: "the server's log has the details; the agent tries only one database, whose own settings may be the cause (`\\drds` in psql)",
+      };
 }
 
 /** The pg driver's connection timeout has no error code, so its message is compared. */
