@@ -139,6 +139,16 @@ describe.skipIf(reason !== null)(
       expect(await must(h2, 'pgorbit up')).toContain('is healthy');
     });
 
+    longTest('are not called stopped by a machine that is cut off', async () => {
+      await healthy(h2);
+      await h1.place.setPlugged(false);
+      await expect.poll(async () => (await groupOn(h1)).members[1]!.state, SOON).toBe('unknown');
+      const { code, stderr } = await h1.run(['pgorbit', 'down']);
+      await h1.place.setPlugged(true);
+      expect([code, stderr]).toEqual([1, expect.stringContaining('only this machine is stopped')]);
+      await must(h1, 'pgorbit up');
+    });
+
     longTest('stay manageable when another machine has replaced the authority', async () => {
       await must(h3, 'pgorbit rotate certificates --ca');
       for (const machine of [h1, h2]) {

@@ -6,7 +6,9 @@ export const define: Define = (command) => {
   command.run(async (context) => {
     const result = await down(context);
     context.out.text(
-      `Cluster ${result.cluster} is stopped; its data stay. \`pgorbit up\` starts it again.\n`,
+      result.untold.length === 0
+        ? `Cluster ${result.cluster} is stopped; its data stay. \`pgorbit up\` starts it again.\n`
+        : `Nothing of cluster ${result.cluster} runs on this machine. Nothing is known about ${result.untold.join(', ')}.\n`,
     );
     context.out.document(result);
   });

@@ -22,6 +22,7 @@ import { ownFolders } from '../../agent/host/storage.ts';
 import { CONTROL_HOSTS } from '../../model/agents.ts';
 import type { ClusterFile } from '../../contract/home.ts';
 import { names } from './files.ts';
+import { askOwnAgent, ownAgents } from './joined.ts';
 import { refuseOnFormerHost } from './whole-cluster.ts';
 import { ATTACHMENTS, attachmentsDir, memberDirIn } from '../../volume/network/attachment.ts';
 import { exportsDir, killExporters } from '../../volume/network/exporter.ts';
@@ -30,8 +31,15 @@ const POLL_MS = 50;
 /** The shutdown checkpoint writes all dirty pages, which takes minutes on a slow disk. */
 const DEFAULT_TIMEOUT_MS = 300_000;
 
+export interface Down {
+  cluster: string;
+  stopped: string[];
+  /** The hosts of other machines that could not be told, and whose members may still run. */
+  untold: string[];
+}
+
 /** Stops the selected cluster and keeps its data. Throws the errors of stopCluster(). */
-export async function down(control: Control): Promise<{ cluster: string; stopped: string[] }> {
+export async function down(control: Control): Promise<Down> {
   const { home, progress } = control;
   const cluster = await clusterName(control);
   await refuseOnFormerHost(control, cluster);
@@ -40,12 +48,23 @@ export async function down(control: Control): Promise<{ cluster: string; stopped
     progress.background = 'Members continue to shut down; run `pgorbit down` again to finish.';
     progress.step(`stop cluster ${cluster}`);
     const spec = (await readApplied(home, cluster))?.spec ?? null;
-    if (file !== null)
-      await stopCluster(control, file, spec, new Deadline(control, DEFAULT_TIMEOUT_MS));
+    const stopped = file?.agents.map((agent) => agent.host) ?? [];
+    const deadline = new Deadline(control, DEFAULT_TIMEOUT_MS);
+    const mark = file === null ? 'stopped' : await stopCluster(control, file, spec, deadline);
+    const untold = mark === 'stopped' ? [] : file!.remote.map((agent) => agent.host);
+    if (mark === 'running' && untold.length > 0)
+      throw new PgorbitError(
+        'host-unreachable',
+        `only this machine is stopped: the members on ${untold.join(', ')} could not be told, and may elect a primary and take writes`,
+        { hint: 'run `pgorbit down` on each of those machines, too' },
+      );
     progress.done();
-    return { cluster, stopped: file?.agents.map((agent) => agent.host) ?? [] };
+    return { cluster, stopped, untold };
   });
 }
+
+/** What the cluster's document says, as far as this machine can find out. */
+type Mark = 'stopped' | 'running' | 'unknown';
 
 /**
  * Stops all members and the agents of this machine. Agents on other machines keep running, unless
@@ -58,14 +77,17 @@ export async function stopCluster(
   spec: ClusterSpec | null,
   deadline: Deadline,
   leave = false,
-): Promise<void> {
+): Promise<Mark> {
+  let mark: Mark = 'unknown';
   await endStarting(control.home, file.cluster);
   const cluster = await Cluster.openWhole(control, file.cluster);
   // The agents can't be called without the administrator's certificate.
   if (cluster instanceof Cluster) {
     try {
-      await markStopped(control, cluster);
-      if (file.remote.length > 0) await stopRemote(control, cluster, deadline, leave);
+      const isTold = await markStopped(control, cluster);
+      mark = isTold ? 'stopped' : await ownMark(control, file.cluster);
+      if (file.remote.length > 0 && (isTold || leave))
+        await stopRemote(control, cluster, deadline, leave);
       await Promise.all(file.agents.map(({ host }) => stopHost(control, cluster, host, deadline)));
     } finally {
       cluster.close();
@@ -81,25 +103,38 @@ export async function stopCluster(
   for (const { host } of file.agents)
     killExporters(exportsDir(agentDir(control.home, file.cluster, host)));
   await stopStrayServices(control, file);
+  return mark;
 }
 
-/** Marks the cluster as stopped, so that no replica is promoted when the primary stops. */
-async function markStopped(control: Control, cluster: Cluster): Promise<void> {
+async function ownMark(control: Control, cluster: string): Promise<Mark> {
+  const [own] = await ownAgents(control.home, cluster);
+  const here = own && (await askOwnAgent(control, own, () => true).catch(() => null));
+  if (here?.document == null) return 'unknown';
+  return here.document.stopped ? 'stopped' : 'running';
+}
+
+/**
+ * Marks the cluster as stopped, so that no replica is promoted when the primary stops.
+ * @returns false if no majority of the agents has confirmed it
+ */
+async function markStopped(control: Control, cluster: Cluster): Promise<boolean> {
   const { agents, remote } = cluster.file;
   const running = await runningHosts(control.home, cluster.file);
   // Without a majority of the agents no replica can be promoted anyway. Agents on other machines
   // are assumed to be running.
   const voters = Math.min(agents.length + remote.length, CONTROL_HOSTS);
-  if ((running.length + remote.length) * 2 <= voters) return;
+  if ((running.length + remote.length) * 2 <= voters) return false;
   try {
     const { revision, document } = await cluster.call('GET /v1/cluster', {});
     if (document !== null && !document.stopped)
       await cluster.call('POST /v1/apply', { revision, document: { ...document, stopped: true } });
+    return true;
   } catch (error) {
     if (!(error instanceof PgorbitError)) throw error;
     control.progress.note(
-      `the agents could not be told that the cluster goes down (${error.message}); they are stopped anyway`,
+      `the agents could not be told that the cluster goes down (${error.message}); those of this machine are stopped anyway`,
     );
+    return false;
   }
 }
 
