@@ -1,5 +1,4 @@
 /** The simulated world of one group: clock, network, disks and agents. */
-import { FIRST_LEASE_MS } from '../../src/agent/host/lease.ts';
 import type { Decision, DecisionInput } from '../../src/decide/group/context.ts';
 import { decideGroup } from '../../src/decide/group/decide.ts';
 import type { Goal, GroupRecord } from '../../src/model/record.ts';
@@ -165,7 +164,7 @@ export class World {
 
   /**
    * Whether the agent of a host and its disk work, and it has had enough time to check its members since its start
-   * or last pause. A new agent lets a primary continue for a moment without a lease.
+   * or last pause.
    */
   attended(host: string): boolean {
     const process = this.agents.get(host)?.process;
@@ -174,7 +173,7 @@ export class World {
       !this.disksHang.has(host) &&
       this.clock.now - (this.disksMendedAt.get(host) ?? -Infinity) > ATTENTIVE_MS &&
       process.attentiveFor() > ATTENTIVE_MS &&
-      this.clock.now - process.startedAt > FIRST_LEASE_MS + ATTENTIVE_MS
+      this.clock.now - process.startedAt > ATTENTIVE_MS
     );
   }
 

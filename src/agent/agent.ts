@@ -72,6 +72,8 @@ import { HostImages } from './host/images.ts';
 
 /** How long an agent that has replaced another one may take to find a leading agent. */
 const TAKE_OVER_MS = 10_000;
+/** How long it may take such an agent to connect to the others. */
+const CONNECTING_MS = 1_500;
 const BULLETIN_EVERY_MS = 2_000;
 const UPKEEP_EVERY_MS = 5_000;
 const ENGINE_EVERY_MS = 1_000;
@@ -515,7 +517,10 @@ export class Agent {
    */
   #isTakingOver(): boolean {
     const connected = new Set([this.config.host, ...this.transport.connected()]);
-    return this.#isSuccessor() && this.voters().every((host) => connected.has(host));
+    const isConnecting = this.now() - this.#began < CONNECTING_MS;
+    return (
+      this.#isSuccessor() && (isConnecting || this.voters().every((host) => connected.has(host)))
+    );
   }
 
   /** @returns whether the agent still recovers */

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { reportOn, Scene } from '../../decide/group/testing/build.ts';
 import type { ClusterDocument } from '../../model/api.ts';
 import { CLOCK } from '../../system/clock.ts';
-import { FIRST_LEASE_MS, grantsFor, Leases } from './lease.ts';
+import { grantsFor, Leases } from './lease.ts';
 
 function host() {
   const scene = new Scene();
@@ -22,9 +22,8 @@ const reports = [reportOn('n1')];
 
 it('counts a lease from when the report was sent', async () => {
   const { view, state, leases, lease } = host();
-  expect(lease.isAwaited()).toBe(true);
-  state.now = FIRST_LEASE_MS;
   expect(lease.isAwaited()).toBe(false);
+  state.now = 1_500;
   await leases.answered({ at: 1_000, reports }, grantsFor(view, reports));
   expect(lease.leftIn(1)).toBe(3_500);
   expect(lease.grant()).toMatchObject({ member: 'n1', term: 1, writes: true });

@@ -14,12 +14,6 @@ import type { Sent } from '../status/reporter.ts';
 
 type View = Pick<ClusterView, 'cluster' | 'groups'>;
 
-/**
- * How long a new agent lets a running primary wait for its first lease. An agent that has died is
- * back in about a second, so the lease that it had lasts longer than this with the default timeout.
- */
-export const FIRST_LEASE_MS = 1_500;
-
 /** A datanode that is being removed keeps its lease until its members are told to stop. */
 function leasedGroup({ cluster }: View, group: string): GroupSpec | undefined {
   const spec = cluster?.document.spec.groups[group] ?? cluster?.document.leaving?.[group];
@@ -42,7 +36,10 @@ export interface LeaseOptions {
   clock: Clock;
   /** Resolves with true once `view` has all that was committed before the call. */
   catchUp: () => Promise<boolean>;
-  /** True while a new agent may wait for its first lease longer than usual. */
+  /**
+   * True while a primary may run on before this agent has its first lease. An agent that has not seen
+   * its predecessor alive has no such excuse: that one's lease may have ended long ago.
+   */
   excused?: () => boolean;
 }
 
@@ -53,14 +50,12 @@ interface Held {
 
 export class Leases {
   readonly #options: LeaseOptions;
-  readonly #began: number;
   /** By group and member: the last grant of each recent term, the newest one first. */
   readonly #held = new Map<string, Held[]>();
   #catchingUp = false;
 
   constructor(options: LeaseOptions) {
     this.#options = options;
-    this.#began = options.clock.now();
   }
 
   /** True while a member of this host needs the lease. The agent then reports more often. */
@@ -112,9 +107,7 @@ export class Leases {
         const [newest] = this.#held.get(key) ?? [];
         return newest !== undefined && newest.until > clock.now() ? newest.grant : null;
       },
-      isAwaited: () =>
-        !this.#held.has(key) &&
-        (clock.now() - this.#began < FIRST_LEASE_MS || excused?.() === true),
+      isAwaited: () => !this.#held.has(key) && excused?.() === true,
     };
   }
 }

@@ -37,7 +37,7 @@ export function mayWrite(member: Member): boolean {
 
 /**
  * Whether a running server may continue to accept writes. Unlike mayWrite(), this allows an agent
- * that has just started a moment to reach the leading agent.
+ * that has just replaced another one a moment to reach the leading agent.
  */
 export function mayKeepWriting(member: Member): boolean {
   const { lease, superseded } = member.environment;
