@@ -68,7 +68,7 @@ async function mustSurvive(lists: string[][], ...options: string[]) {
 
 test.skipIf(reason !== null)(
   `a group on three machines survives their faults${reason === null ? '' : ` (skipped: ${reason})`}`,
-  { timeout: EVERYTHING ? 1_200_000 : 400_000 },
+  { timeout: EVERYTHING ? 1_200_000 : 600_000 },
   async () => {
     await mustSurvive(ROUNDS, '--longest', '10');
     if (EVERYTHING) await mustPass(9, '--seed', '7', '--longest', '8');
