@@ -84,6 +84,14 @@ test('a primary starts although somebody has put standby.signal into its data', 
   expect(await cluster.group()).toMatchObject({ primary: 'n1' });
 });
 
+test.each(['n1', 'n2'])('a smart shutdown of %s does not wait for ever', async (name) => {
+  const pid = (await cluster.member(name)).pid!;
+  process.kill(pid, 'SIGTERM');
+  await expect.poll(async () => (await cluster.member(name)).pid).not.toBe(pid);
+  await cluster.waitHealthy({ members: 3 });
+  expect(await cluster.group()).toMatchObject({ primary: 'n1' });
+});
+
 test('a server whose Unix socket was removed remains under control', async () => {
   const { pid } = await cluster.member('n1');
   const [, folder = ''] =

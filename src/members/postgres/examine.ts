@@ -120,6 +120,11 @@ async function read(member: Member, holding: Holding, looked: DataLook | null): 
       : null;
   const debris = there && whole === null;
   const free = space?.free ?? null;
+  // Somebody else has begun a smart shutdown. It refuses new clients, and pgorbit's own sessions
+  // would keep it waiting for ever.
+  const { pid, status } = data?.pidFile ?? {};
+  if (answer.process === 'ready' && status === 'stopping' && pid === member.server.pid)
+    answer.process = 'stopping';
   return { ...answer, whole, debris, data, stopped, runtime, promise, fencedTerm, asked, free };
 }
 
