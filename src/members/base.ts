@@ -24,7 +24,7 @@ export interface MemberLease {
   leftIn: (term: number) => number;
   /** The newest answer of a leading agent; null if there is none, or its lease has ended. */
   grant: () => LeaseGrant | null;
-  /** Whether the agent has only just started, and has had no answer yet. */
+  /** Whether the agent has just replaced a running one, and has had no answer yet. */
   isAwaited: () => boolean;
 }
 
