@@ -136,7 +136,7 @@ function renderGroup(group: GroupStatus, style: Style, status: StatusDocument): 
     group.state,
   );
   const lines = [
-    `Group ${style.bold(group.name)}: ${state}, storage ${group.storage}, commit ${group.commit}, term ${group.term}${engine}\n`,
+    `Group ${style.bold(group.name)}: ${state}, storage ${group.storage}, commit ${group.commit}${group.term === 0 ? '' : `, term ${group.term}`}${engine}\n`,
   ];
   if (group.reason !== '') lines.push(`  ${group.reason}\n`);
   if (group.operation !== null) lines.push(`  under way: ${group.operation}\n`);
