@@ -31,6 +31,9 @@ export interface LaunchOptions {
 }
 
 const POLL_MS = 50;
+/** At a load average of 25 on two cores, an agent loads for 10 s, and a handshake takes seconds. */
+const LAUNCH_MS = 60_000;
+const PING_MS = 10_000;
 const KILL_MS = 10_000;
 const TAKE_OVER_MS = 60_000;
 const LOG_TAIL_LINES = 15;
@@ -74,7 +77,7 @@ export async function launchAgent(options: LaunchOptions): Promise<number> {
   const dir = agentDir(options.home, options.cluster, options.host);
   const identity = await readIdentity(dir);
   await mkdir(dir, { recursive: true, mode: 0o700 });
-  const deadline = performance.now() + (options.timeoutMs ?? 20_000);
+  const deadline = performance.now() + (options.timeoutMs ?? LAUNCH_MS);
   let child: ChildProcess | null = null;
   while (performance.now() < deadline) {
     const dismissed = await dismissalOf(options);
@@ -212,7 +215,7 @@ async function answersPing(
   if (agent.listens === null) return false;
   const client = new RpcClient({ ...agent.listens, host }, identity);
   try {
-    return (await client.call('GET /v1/ping', {}, { timeoutMs: 2_000 })).pid === agent.pid;
+    return (await client.call('GET /v1/ping', {}, { timeoutMs: PING_MS })).pid === agent.pid;
   } catch (error) {
     if (error instanceof PgorbitError) return false;
     throw error;
