@@ -388,9 +388,10 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
       const { count } = writer.acknowledgements;
       await sleep(4_000);
       expect(writer.acknowledgements.count - count).toBe(0);
-      const before = performance.now();
       signal(others, 'SIGCONT');
-      await writer.acknowledgedAfter(before, WRITABLE_MS);
+      await expect
+        .poll(() => writer.acknowledgements.count - count, { timeout: WRITABLE_MS })
+        .toBeGreaterThan(50);
     } finally {
       signal(others, 'SIGCONT');
       await writer.stop();
