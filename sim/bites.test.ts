@@ -200,7 +200,8 @@ describe('the simulation finds a violation: without', () => {
       {
         topology: 'local-async',
         rules: { grantNames: false },
-        faults: ['isolate-primary', 'lose-messages'],
+        wishes: 'none',
+        faults: ['late-news'],
       },
       ['two-writers'],
     ],
@@ -209,9 +210,8 @@ describe('the simulation finds a violation: without', () => {
       {
         topology: 'local-async',
         decide: onlyTheManifestsTimeout,
-        tunes: true,
         wishes: 'none',
-        faults: ['isolate-primary'],
+        faults: ['lowered-timeout'],
       },
       ['two-writers'],
     ],

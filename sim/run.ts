@@ -28,8 +28,6 @@ export interface RunOptions extends WorldOptions {
   losesHosts?: boolean;
   /** The kind of user requests. The default is all of them. */
   wishes?: Wishes;
-  /** Whether `election_timeout` changes during the faults. By default, the seed chooses. */
-  tunes?: boolean;
   /** The kind of group. By default, the seed chooses. */
   topology?: TopologyName;
 }
@@ -101,7 +99,7 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
     const maintainer = new Prng(seed, 'maintainer');
     const isFree = options.wishes === undefined && options.faults === undefined;
     if (isFree && maintainer.chance(0.3)) startMaintainer(world, maintainer);
-    if (options.tunes ?? (mayVary && tuner.chance(TUNING))) startTuner(world, tuner);
+    if (mayVary && tuner.chance(TUNING)) startTuner(world, tuner);
     startUpgrades(world, tuner);
     const restorer = new Prng(seed, 'restorer');
     const mayRestore = isFree && storageHost === null && Object.values(world.rules).every(Boolean);

@@ -10,6 +10,7 @@ import { DISK_FAULTS } from './disks.ts';
 import type { Fault } from './fault.ts';
 import { endHangs, HANGS } from './hangs.ts';
 import { HOST_FAULTS, crashAgent, freezeAgent, kill, later, powerOn, standStill } from './hosts.ts';
+import { LEASE_FAULTS } from './leases.ts';
 import { NETWORK_FAULTS } from './network.ts';
 import { mayRevert, REVERTS } from './reverts.ts';
 import { endStorageFaults, STORAGE_FAULTS } from './storage.ts';
@@ -22,6 +23,7 @@ export const FAULTS: Record<FaultName, Fault> = {
   ...CONSPIRACIES,
   ...REVERTS,
   ...STORAGE_FAULTS,
+  ...LEASE_FAULTS,
 };
 
 export type FaultName = string;
@@ -48,6 +50,7 @@ export class Faults {
     this.#world = world;
     this.#random = random;
     const mix = Object.keys(FAULTS)
+      .filter((name) => !(name in LEASE_FAULTS))
       .filter((name) => !(name in REVERTS) || (only === null && mayRevert(world)))
       .filter((name) => !(name in STORAGE_FAULTS) || world.storage !== null)
       .filter(() => random.chance(0.5))

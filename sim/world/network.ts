@@ -16,6 +16,8 @@ export class Network {
   readonly silenced = new Set<string>();
   /** Hosts whose agent gets no datagrams, but still answers requests. */
   readonly outdated = new Set<string>();
+  /** Hosts that get the messages of the consensus late, with the delay in ms. */
+  readonly lagging = new Map<string, number>();
   readonly #clock: Clock;
   readonly #random: Prng;
   /** The time since which a connection has been cut, by sender and receiver. */
@@ -44,6 +46,7 @@ export class Network {
     this.#blocked.clear();
     this.silenced.clear();
     this.outdated.clear();
+    this.lagging.clear();
   }
 
   blockPorts(host: string): void {

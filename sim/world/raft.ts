@@ -287,13 +287,17 @@ export class RaftNode {
   #send(to: string, message: Message): void {
     if (to === this.#host) return;
     const world = this.#world;
-    world.network.datagram(this.#host, to, () => {
-      const agent = world.agents.get(to);
-      agent?.process.deliver(() => {
-        agent.raft.take(message);
-        agent.raft.#announce();
+    const send = (): void =>
+      world.network.datagram(this.#host, to, () => {
+        const agent = world.agents.get(to);
+        agent?.process.deliver(() => {
+          agent.raft.take(message);
+          agent.raft.#announce();
+        });
       });
-    });
+    const lag = world.network.lagging.get(to);
+    if (lag === undefined) send();
+    else world.clock.after(lag, send);
   }
 
   take(message: Message): void {
