@@ -135,6 +135,8 @@ describe('an encrypted repository', () => {
 
   it('notices any flipped byte, and any truncated, swapped or missing file', async () => {
     const before = new Set((await system.archived()).filter((name) => name < full.wal[0]!.name));
+    // This file only says who may write. It is part of no backup.
+    before.add('owner.json');
     const files = filesBelow(system.path()).filter((file) => !before.has(basename(file)));
     const findings = (label = incremental.label) =>
       verifyStored(system, label).then(
