@@ -46,7 +46,8 @@ export function machineOf(agent: ModelAgent): Machine {
       if (rules.fence) folder.fenced = Math.max(folder.fenced ?? 0, term);
     },
     readSpace: async () => ({ total: 1e12, free: 1e12, ballast: 0 }),
-    freeSpace: async () => 1e12,
+    diskSpace: async () => ({ freeBytes: 1e12, totalBytes: 1e12 }),
+    diskUsage: async () => null,
     async list(dir) {
       const names: string[] = [];
       for (const path of disks.folders.keys())

@@ -12,6 +12,7 @@ import { isNews } from '../decide/group/report-filter.ts';
 import type { KeptFolder } from '../model/restore.ts';
 import type { SecretsDocument } from '../model/spec.ts';
 import type { MemberBase } from './base.ts';
+import { DiskWatch } from './disk-watch.ts';
 import type { Orders } from './orders.ts';
 import { keptProblems } from './kept.ts';
 import { ReplacedFolders } from './replaced.ts';
@@ -60,6 +61,10 @@ export abstract class MemberLoop<F, S extends { do: string }> {
   /** See `MemberReport.keptData`. They are never older than `facts`. */
   protected keptData: KeptFolder[] | undefined;
   protected readonly clock: Clock;
+  protected readonly disk = new DiskWatch(
+    () => this.member,
+    () => this.woken(),
+  );
   readonly #replaced = new ReplacedFolders();
   readonly #bell: Bell;
   readonly #publish: (report: MemberReport) => void;
@@ -88,6 +93,7 @@ export abstract class MemberLoop<F, S extends { do: string }> {
 
   start(life: Lifecycle): void {
     life.run(`member ${this.member.place.member}`, (signal) => this.#loop(signal));
+    life.run(`disk of ${this.member.place.member}`, (signal) => this.disk.run(signal));
   }
 
   /**
@@ -222,6 +228,8 @@ export abstract class MemberLoop<F, S extends { do: string }> {
 
   async #failed(error: unknown, signal: AbortSignal): Promise<number> {
     if (signal.aborted) return 0;
+    // The report of a failure has to say whether the disk is full.
+    await this.disk.look();
     this.failures += 1;
     this.complain(toReport(error));
     this.member.environment.log.warn(

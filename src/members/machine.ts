@@ -4,10 +4,12 @@
  * the same code on simulated machines (sim/model/machine.ts).
  */
 import { join } from 'node:path';
-import { mkdir, readdir, stat, statfs } from '../system/paths/fs.ts';
+import { mkdir, readdir, stat } from '../system/paths/fs.ts';
 import { noteAbandonment } from '../backup/restore/straighten.ts';
 import { serverChildren } from '../engine/children.ts';
 import { openDataDirectory } from '../engine/data-directory.ts';
+import { diskUsageTask, type UsageFolders } from '../engine/disk-usage.ts';
+import type { DiskUsage } from '../model/disk.ts';
 import { fence, type FenceResult } from '../engine/fence.ts';
 import {
   continuePostgres,
@@ -23,7 +25,8 @@ import type { Account } from '../system/account.ts';
 import { activityOf, blockedChildOf } from '../system/activity.ts';
 import { findCgroup, openCgroup } from '../system/cgroup.ts';
 import { CLOCK } from '../system/clock.ts';
-import { KeptReads } from '../system/durable.ts';
+import { diskSpace } from '../system/disk-space.ts';
+import { exists, KeptReads } from '../system/durable.ts';
 import { ifMissing, PgorbitError } from '../system/errors.ts';
 import { readTail, removeTree } from '../system/files.ts';
 import { knock } from '../system/knock.ts';
@@ -121,9 +124,18 @@ export const MACHINE = {
     kept.of(join(dir, FENCE_FILE), () => readFenced(dir)),
   setFenced,
   readSpace,
-  /** The free bytes of a folder's file system. */
-  freeSpace: (dir: string): Promise<number> =>
-    statfs(dir).then(({ bavail, bsize }) => bavail * bsize),
+  /** The space of the file system on which a path is, or would be created. */
+  diskSpace,
+  /** Null if the member has no data directory. */
+  async diskUsage(
+    account: Account,
+    folders: UsageFolders,
+    signal: AbortSignal,
+  ): Promise<DiskUsage | null> {
+    if (!(await exists(folders.dataDir))) return null;
+    const dataDir = await reach(folders.dataDir, account.user);
+    return account.run(diskUsageTask, { ...folders, dataDir }, { signal });
+  },
   /** The names in a folder, which may be missing. */
   list: (dir: string): Promise<readonly string[]> =>
     kept.of(dir, () => readdir(dir).catch(ifMissing<string[]>([]))),

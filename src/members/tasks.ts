@@ -6,6 +6,7 @@ import '../backup/restore/straighten.ts';
 import '../engine/builds/locales.ts';
 import '../engine/control.ts';
 import '../engine/data-directory.ts';
+import '../engine/disk-usage.ts';
 import '../engine/foreign/clean.ts';
 import '../engine/later-writes.ts';
 import '../engine/pidfile.ts';

@@ -1,5 +1,6 @@
 /** What an agent observes about a member and reports to the leading agent. */
 import { backupStatus } from './backups.ts';
+import { diskReport } from './disk.ts';
 import { errorOrNull } from './error.ts';
 import { activity } from './live.ts';
 import { timelineFork, walPosition } from './position.ts';
@@ -199,6 +200,8 @@ export const memberReport = object({
    */
   reloads: optional(number),
   problems: list(memberProblem),
+  /** Absent while it is not known, and in reports of earlier versions. */
+  disk: orUndefined(diskReport),
   /** What this member has found when it last copied another one. */
   check: orUndefined(pageCheck),
   /** Present while the server is a primary and hangs. */

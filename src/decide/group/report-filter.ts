@@ -9,7 +9,7 @@ const silence = ({ heardMs }: MemberReport): number | null =>
   heardMs !== null && heardMs >= HEARD_MS ? heardMs : null;
 
 /** The fields that differ in nearly every report. */
-const MEASURED: (keyof MemberReport)[] = ['heardMs', 'activity'];
+const MEASURED: (keyof MemberReport)[] = ['heardMs', 'activity', 'disk'];
 
 /** Whether a decision can depend on the difference between the two reports about a member. */
 export const isNews = (before: MemberReport | null | undefined, report: MemberReport): boolean =>
@@ -17,6 +17,7 @@ export const isNews = (before: MemberReport | null | undefined, report: MemberRe
   // Compare the LSN first, because it changes most often.
   before.lsn !== report.lsn ||
   silence(before) !== silence(report) ||
+  before.disk?.full !== report.disk?.full ||
   !same(before, report, MEASURED);
 
 /**

@@ -92,6 +92,7 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
       error: this.error,
       failures: this.failures,
     });
+    report.disk = this.disk.report;
     if (this.keptData !== undefined) report.keptData = this.keptData;
     return Object.assign(report, this.#ports.found);
   }

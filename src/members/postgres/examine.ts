@@ -113,7 +113,7 @@ async function read(member: Member, holding: Holding, looked: DataLook | null): 
     there ? machine.pollFenced(place.dir) : null,
     there ? (looked ?? folder.look()) : null,
     runs ? machine.readPromotionAsked(place.homeDir) : null,
-    runs ? member.storage.free() : null,
+    runs ? member.storage.space().then((space) => space?.freeBytes ?? null) : null,
   ]);
   // The marker is outside the data directory, and remains if somebody deletes that.
   const whole = !runs && data?.gone && member.orders.goal.kind === 'follow' ? null : marked;

@@ -143,6 +143,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     if (report.ready) report.activity = meter.activity(member.now(), inspector.longWaits);
     if (stall !== null) report.stall = stall;
     if (upstreamStall !== null) report.upstreamStall = upstreamStall;
+    report.disk = this.disk.report;
     if (this.keptData !== undefined) report.keptData = this.keptData;
     if (this.#preparation.report !== undefined) report.restore = this.#preparation.report;
     if (this.#finisher.report !== undefined) report.upgrade = this.#finisher.report;

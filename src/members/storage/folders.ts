@@ -3,10 +3,11 @@
  * of the member's folder. By default they lie beside it on this host.
  */
 import { basename, dirname, join } from 'node:path';
+import type { DiskSpace, DiskUsage } from '../../model/disk.ts';
 import { BEFORE_RESTORE } from '../../model/images.ts';
 import type { MemberRecord } from '../../model/record.ts';
 import type { KeptFolder } from '../../model/restore.ts';
-import { ifMissing, PgorbitError } from '../../system/errors.ts';
+import { PgorbitError } from '../../system/errors.ts';
 import { lockedError } from '../../volume/lock.ts';
 import { folderOfLeftover } from '../../volume/member-folder.ts';
 import { judgeSpace, type SpaceFacts, requireFree } from '../../volume/space.ts';
@@ -66,8 +67,17 @@ export abstract class Folders {
     return this.environment.machine.closeRestore(this.place.homeDir);
   }
 
-  free(): Promise<number | null> {
-    return this.environment.machine.freeSpace(this.place.dir).catch(ifMissing(null));
+  space(): Promise<DiskSpace | null> {
+    return this.environment.machine.diskSpace(this.place.dir).catch(() => null);
+  }
+
+  async usage(signal: AbortSignal): Promise<DiskUsage | null> {
+    const { machine, account } = this.environment;
+    const { dataDir, logFile, storage } = this.place;
+    // The data that a storage host has set aside are not on this machine.
+    const suffixes = storage === 'network' ? [] : await this.asides();
+    const asides = suffixes.map((suffix) => join(this.pathOf(suffix), 'data'));
+    return machine.diskUsage(account, { dataDir, logDir: dirname(logFile), asides }, signal);
   }
 
   async setAside(kept?: MemberRecord['kept']): Promise<void> {

@@ -3,6 +3,7 @@
  * exports (volume/network). A server can acknowledge a commit only while it has the export.
  */
 import { basename, dirname, join } from 'node:path';
+import type { DiskSpace } from '../../model/disk.ts';
 import type { Marker } from '../../contract/member-files.ts';
 import {
   type ImageExport,
@@ -335,8 +336,9 @@ export class NetworkStorage extends Folders implements MemberStorage {
   }
 
   /** The space of the volume, as of a second ago. The image itself is much larger. */
-  override async free(): Promise<number | null> {
-    return this.#known?.space?.free ?? null;
+  override async space(): Promise<DiskSpace | null> {
+    const space = this.#known?.space;
+    return space ? { freeBytes: space.free, totalBytes: space.total } : null;
   }
 
   /** A clone that the member has stopped waiting for may still appear. Only remove() prevents that. */

@@ -4,6 +4,7 @@
  * files, locks or processes. model/storage.ts has the properties that decisions ask for.
  */
 import type { LeftWal, Successor } from '../../engine/left-wal.ts';
+import type { DiskSpace, DiskUsage } from '../../model/disk.ts';
 import type { Endpoint, MemberRecord } from '../../model/record.ts';
 import type { KeptFolder } from '../../model/restore.ts';
 import type { CloneOptions } from '../../volume/volume.ts';
@@ -68,8 +69,10 @@ export interface MemberStorage {
   fence(member: string, term: number, mayBeMissing: boolean): Promise<Predecessor>;
   /** Undoes Predecessor.offerWal(), once the member's WAL is complete or its data are replaced. */
   releaseLeftWal(): Promise<void>;
-  /** The bytes by which the member's data can grow; null if it has no folder. */
-  free(): Promise<number | null>;
+  /** The space for the member's data, also if it has none yet; null if it is not known. */
+  space(): Promise<DiskSpace | null>;
+  /** What the member's files take; null if it has none. This reads the size of each file. */
+  usage(signal: AbortSignal): Promise<DiskUsage | null>;
   /**
    * Makes room for new data. The present ones remain until dropAside(). This includes data whose
    * rewind was interrupted: their WAL may contain commits that no other member has. Only an

@@ -1,0 +1,48 @@
+/** Measures what a member's files take. It reads only folders and inodes, and needs no server. */
+import { join } from 'node:path';
+import type { DiskUsage } from '../model/disk.ts';
+import { task } from '../system/account.ts';
+import { lstat, readdir } from '../system/paths/fs.ts';
+
+type Kind = keyof DiskUsage;
+
+/** The folders of a data directory that have no tables. A logger's WAL is in `wal`. */
+const KINDS = new Map<string, Kind>([
+  ['pg_wal', 'wal'],
+  ['wal', 'wal'],
+  ['pgsql_tmp', 'temporary'],
+  ['pg_replslot', 'temporary'],
+  ['log', 'logs'],
+]);
+const TEMPORARY_TABLE = /^t\d+_\d+/;
+
+export interface UsageFolders {
+  dataDir: string;
+  logDir: string;
+  asides: string[];
+}
+
+/** Files that vanish or can't be read count as empty. */
+export const diskUsageTask = task(
+  'disk-usage',
+  async ({ dataDir, logDir, asides }: UsageFolders, { signal }): Promise<DiskUsage> => {
+    const usage: DiskUsage = { tables: 0, wal: 0, temporary: 0, logs: 0, aside: 0 };
+    const add = async (dir: string, kind: Kind): Promise<void> => {
+      for (const name of await readdir(dir).catch(() => [])) {
+        signal.throwIfAborted();
+        const path = join(dir, name);
+        const stats = await lstat(path).catch(() => null);
+        if (stats === null) continue;
+        const special = TEMPORARY_TABLE.test(name) ? 'temporary' : KINDS.get(name);
+        const own = kind === 'tables' ? (special ?? kind) : kind;
+        const mayBeLink = path === join(dataDir, 'pg_wal') || dir === join(dataDir, 'pg_tblspc');
+        if (stats.isDirectory() || mayBeLink) await add(path, own);
+        else usage[own] += stats.size;
+      }
+    };
+    await add(dataDir, 'tables');
+    await add(logDir, 'logs');
+    for (const dir of asides) await add(dir, 'aside');
+    return usage;
+  },
+);
