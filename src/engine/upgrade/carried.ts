@@ -93,9 +93,13 @@ export const majorOf = async (dataDir: string): Promise<string> =>
 export const versionless = (folder: string): string => folder.replace(/\/PG_\d+_\d+\//, '/');
 
 /** The folders of all databases in all tablespaces, by their versionless() paths. */
-export function databaseFolders(dataDir: string, major: string): Map<string, string> {
+export function databaseFolders(
+  dataDir: string,
+  major: string,
+  list: (folder: string) => string[] = readdirSync,
+): Map<string, string> {
   const below = (folder: string, name: RegExp): string[] =>
-    readdirSync(join(dataDir, folder))
+    list(join(dataDir, folder))
       .filter((one) => name.test(one))
       .map((one) => `${folder}/${one}`);
   const tablespaces = below('pg_tblspc', /^\d+$/).flatMap((folder) =>

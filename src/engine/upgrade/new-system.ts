@@ -1,8 +1,17 @@
 /** Creates the new database system, and finds the settings that its version does not accept. */
 import { join } from 'node:path';
-import { appendFile, readdir, rm, writeFile } from '../../system/paths/fs.ts';
+import {
+  appendFile,
+  copyFile,
+  readdir,
+  readlink,
+  rm,
+  symlink,
+  writeFile,
+} from '../../system/paths/fs.ts';
 import { readText } from '../../system/durable.ts';
 import { cleanEnvironment } from '../../system/environment.ts';
+import { ifMissing } from '../../system/errors.ts';
 import { run } from '../../system/programs.ts';
 import {
   CONFIG_FILE,
@@ -171,21 +180,24 @@ export async function configureSystem(
 
 /** The files of a data directory that belong to one version, or to one run of a server. */
 const NOT_CARRIED = new RegExp(
-  `^(PG_VERSION|postmaster\\..*|postgresql\\.conf|${CONFIG_FILE}|pgorbit\\.carried\\.json|\\w+\\.signal|backup_.*|tablespace_map.*|current_logfiles|core(\\.\\d+)?|.*\\.tmp)$`,
+  `^(PG_VERSION|postmaster\\..*|postgresql\\.conf|${CONFIG_FILE}|pgorbit\\.carried\\.json|\\w+\\.signal|backup_.*|tablespace_map.*|current_logfiles|pgsql_tmp.*|core(\\.\\d+)?|.*\\.tmp)$`,
 );
 
 /**
  * Gives the new system the other files of the old data directory: those of ALTER SYSTEM, the access
- * rules, and whatever settings may refer to, such as certificates.
+ * rules, and whatever settings may refer to, such as certificates. The agent and the server may
+ * replace or delete a file meanwhile, at which `cp` would fail.
  */
 export async function carryFiles(from: string, site: Site): Promise<void> {
-  const names = (await readdir(from, { withFileTypes: true }))
-    .filter((entry) => !entry.isDirectory() && !entry.name.startsWith('pg_wal'))
-    .map(({ name }) => name)
-    .filter((name) => !NOT_CARRIED.test(name));
   for (const name of ['postmaster.opts', 'postgresql.auto.conf'])
     await rm(join(site.new, name), { force: true });
-  await run('cp', ['-a', '-t', site.new, '--', ...names.map((name) => join(from, name))], {
-    cwd: site.run,
-  });
+  for (const entry of await readdir(from, { withFileTypes: true })) {
+    if (entry.name.startsWith('pg_wal') || NOT_CARRIED.test(entry.name)) continue;
+    const [source, target] = [join(from, entry.name), join(site.new, entry.name)];
+    if (entry.isFile()) await copyFile(source, target).catch(ifMissing(null));
+    const link = entry.isSymbolicLink() ? await readlink(source).catch(ifMissing(null)) : null;
+    if (link === null) continue;
+    await rm(target, { force: true });
+    await symlink(link, target);
+  }
 }

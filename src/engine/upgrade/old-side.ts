@@ -19,6 +19,7 @@ import {
   symlink,
 } from '../../system/paths/fs.ts';
 import { eachOf } from '../../system/each-of.ts';
+import { ifMissing } from '../../system/errors.ts';
 import { minLsn, parseLsn, parseSegmentName, type Lsn } from '../../system/lsn.ts';
 import { run } from '../../system/programs.ts';
 import { CONFIG_FILE } from '../config.ts';
@@ -73,22 +74,43 @@ export async function takeWal(
 function isSequence(file: string): boolean {
   if (statSync(file, { throwIfNoEntry: false })?.size !== BLOCK) return false;
   const page = readFileSync(file);
+  // A running server may just have truncated the file.
+  if (page.length !== BLOCK) return false;
   return page.readUInt16LE(16) === SEQUENCE.at && page.readUInt32LE(SEQUENCE.at) === SEQUENCE.magic;
 }
 
 /**
  * The files of users' relations that WAL does not reproduce, relative to the data directory:
  * unlogged relations, and sequences, whose WAL is up to 32 values ahead.
+ * @param isRunning whether the server may drop tables, databases and tablespaces meanwhile
  */
-export function filesBeyondWal(dataDir: string, major: number, sequences: boolean): string[] {
-  return [...databaseFolders(dataDir, String(major)).values()].flatMap((folder) => {
-    const names = new Set(readdirSync(join(dataDir, folder)));
+export function filesBeyondWal(
+  dataDir: string,
+  major: number,
+  sequences: boolean,
+  isRunning = false,
+): string[] {
+  const unlessDropped = <T>(read: () => T, otherwise: T): T => {
+    try {
+      return read();
+    } catch (error) {
+      if (!isRunning) throw error;
+      return ifMissing(otherwise)(error);
+    }
+  };
+  const list = (folder: string): string[] => unlessDropped(() => readdirSync(folder), []);
+  return [...databaseFolders(dataDir, String(major), list).values()].flatMap((folder) => {
+    const names = new Set(list(join(dataDir, folder)));
     return [...names]
       .filter((name) => {
         const [, relation, fork] = RELATION_FILE.exec(name) ?? [];
         if (relation === undefined || Number(relation) < FIRST_OF_USERS) return false;
         if (names.has(`${relation}_init`)) return fork !== 'init';
-        return sequences && name === relation && isSequence(join(dataDir, folder, name));
+        return (
+          sequences &&
+          name === relation &&
+          unlessDropped(() => isSequence(join(dataDir, folder, name)), false)
+        );
       })
       .map((name) => join(folder, name));
   });

@@ -99,7 +99,7 @@ class Upgrade {
       await this.#step('complete the copy', async () => {
         await twin.server.stop();
         // Only for the time that it takes. A file may be deleted meanwhile.
-        await eachOf(filesBeyondWal(from, job.builds.old.major, true), 4, (file) =>
+        await eachOf(filesBeyondWal(from, job.builds.old.major, true, true), 4, (file) =>
           copyFile(join(from, file), join(site.trash, file.replaceAll('/', '-'))).catch(() => {}),
         );
       });
