@@ -1,6 +1,6 @@
 /** This checkout as process 1 of containers on one volume. The tests depend on each other. */
 import { closeSync, openSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Lab, whyNoLab } from '../chaos/machines/lab.ts';
 import { commandOf, runsProgram, sendSignal } from '../src/system/proc.ts';
@@ -8,6 +8,8 @@ import { longTest, WITH_LONG } from '../src/system/testing/long-tests.ts';
 import { Container, makeVolume, type ContainerPlan } from './containers/container.ts';
 import { ROOT } from './support/built.ts';
 
+/** Some builds of Node load libraries from the folders beside this one. */
+const NODE_BIN = dirname(process.execPath);
 const NOBODY = 65_534;
 const MANIFEST = `cluster: box
 hosts: { h1: 127.0.0.1 }
@@ -32,9 +34,9 @@ describe.skipIf(reason !== null)(
       new Container(lab.client(place), {
         root: '/',
         uid: NOBODY,
-        mounts: [`${ROOT}:/run/source`, `${process.execPath}:/run/node`, `${volume}:/run/volume`],
+        mounts: [`${ROOT}:/run/source`, `${dirname(NODE_BIN)}:/run/node`, `${volume}:/run/volume`],
         env: {
-          PATH: '/run/source/bin:/run:/usr/bin:/bin',
+          PATH: `/run/source/bin:/run/node/${basename(NODE_BIN)}:/usr/bin:/bin`,
           PGORBIT_HOME: '/run/volume/home',
           ...env,
         },
