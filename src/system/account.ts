@@ -81,6 +81,17 @@ let postgres: Promise<Account> | undefined;
 export const postgresAccount = (): Promise<Account> =>
   (postgres ??= postgresOsUser().then(openAccount));
 
+const nothing = task('nothing', async () => null);
+
+/**
+ * Has a program switch to PostgreSQL's account, as those of an agent will.
+ * @throws like postgresOsUser() and giveUpRoot()
+ */
+export async function tryPostgresAccount(): Promise<void> {
+  const account = openAccount(await postgresOsUser());
+  await account.run(nothing, null).finally(() => account.close());
+}
+
 const ownAccount: Account = {
   user: null,
   run: ({ run }, input, options = {}) => run(input, contextOf(options)),
@@ -104,6 +115,7 @@ export type Order =
   | { kind: 'answer'; id: number; question: number; value?: unknown; error?: Failure };
 export type News =
   | { kind: 'ready' }
+  | { kind: 'failed'; error: Failure }
   | { kind: 'done'; id: number; value?: unknown; error?: Failure }
   | { kind: 'progress'; id: number; value: unknown }
   | { kind: 'ask'; id: number; question: number; name: string; input: unknown };
@@ -174,6 +186,7 @@ class OtherAccount implements Account {
     if (child == null || child.exitCode !== null || child.signalCode !== null) return;
     await new Promise<void>((resolve) => {
       child.once('exit', () => resolve());
+      child.ref();
       child.kill('SIGKILL');
     });
   }
@@ -205,7 +218,11 @@ class OtherAccount implements Account {
         );
       child.once('error', fail);
       child.once('exit', fail);
-      child.once('message', () => resolve());
+      child.once('message', (news: News) => {
+        if (news.kind !== 'failed') return resolve();
+        child.off('exit', gone).kill('SIGKILL');
+        reject(errorOf(news.error));
+      });
     });
     child.on('message', (news) => this.#hear(child, news as News));
     // The child exits by itself when this process does, and must not keep this process alive.

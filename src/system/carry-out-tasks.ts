@@ -5,7 +5,13 @@ import { errorOf, failureOf, tasks, type News, type Order } from './account.ts';
 const say = (news: News): void => void process.send?.(news);
 
 export function carryOutTasks(): void {
-  giveUpRoot();
+  try {
+    giveUpRoot();
+  } catch (error) {
+    // The parent ends this process when it has read the cause.
+    process.on('disconnect', () => process.exit(1));
+    return say({ kind: 'failed', error: failureOf(error) });
+  }
   process.umask(0o077);
   const underWay = new Map<number, AbortController>();
   const questions = new Map<

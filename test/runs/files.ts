@@ -16,6 +16,7 @@ export const QUICK = [
   'test/manual/readme',
   'test/hostile-account',
   'test/container',
+  'test/giving-up-root',
   'test/console',
   'test/s3',
   'test/prometheus',

@@ -2,7 +2,7 @@
  * Checks this machine for everything that would make a change fail, before anything is changed. Each
  * agent checks its own host, and the command line checks for the agents that do not run yet.
  */
-import { postgresAccount } from '../../system/account.ts';
+import { postgresAccount, tryPostgresAccount } from '../../system/account.ts';
 import { findPort, isPortFree } from './ports.ts';
 import { readKey, requireUnexposed } from '../../backup/pack/key.ts';
 import { engineOfCluster } from '../../engine/builds/chosen.ts';
@@ -56,11 +56,11 @@ export interface CheckInput {
 export async function checkMachine(input: CheckInput): Promise<HostCheck> {
   const { home, before, after, hosts, volumes } = input;
   const found: HostCheck = { problems: [], notes: [], major: null };
+  const added = newMembers(before, after).filter((member) => hosts.includes(member.host));
+  const startsHere = added.length > 0 || hosts.some((host) => !input.running.includes(host));
   found.problems = await collect([
     ...hosts.map((host) => () => checkHost(input, host)),
-    ...newMembers(before, after)
-      .filter((member) => hosts.includes(member.host))
-      .map((member) => () => checkMember(input, member)),
+    ...added.map((member) => () => checkMember(input, member)),
     ...[...newRouterPorts(before, after), ...newMonitoringPorts(before, after)]
       .filter(({ host }) => hosts.includes(host))
       .map(
@@ -71,7 +71,7 @@ export async function checkMachine(input: CheckInput): Promise<HostCheck> {
     ...volumes.map((volume) => () => checkVolume(input, volume, found.notes)),
     () => checkKeys(input, found.notes),
     () => checkMemory(input),
-    async () => void (await postgresOsUser()),
+    async () => void (await (startsHere ? tryPostgresAccount() : postgresOsUser())),
     async () => requireUserName(),
   ]);
   if (found.problems.length > 0) return found;

@@ -5,6 +5,7 @@
 import { freemem, totalmem } from 'node:os';
 import { readFile, statfs } from '../../system/paths/fs.ts';
 import { findPort } from '../../common/checks/ports.ts';
+import { tryPostgresAccount } from '../../system/account.ts';
 import { openCgroup } from '../../system/cgroup.ts';
 import { logoutRisk } from '../../system/linger.ts';
 import { engineOfCluster } from '../../engine/builds/chosen.ts';
@@ -181,6 +182,7 @@ async function releases(control: Control): Promise<Result> {
 async function osUser(): Promise<Result> {
   const user = await postgresOsUser();
   if (user === null) return { state: 'ok', found: 'PostgreSQL runs as yourself' };
+  await tryPostgresAccount();
   if (user.name === 'nobody')
     return {
       state: 'warn',
