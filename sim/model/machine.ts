@@ -47,6 +47,7 @@ export function machineOf(agent: ModelAgent): Machine {
     },
     readSpace: async () => ({ total: 1e12, free: 1e12, ballast: 0 }),
     diskSpace: async () => ({ freeBytes: 1e12, totalBytes: 1e12 }),
+    withRoom: (_dir, _bytes, work) => work(),
     diskUsage: async () => null,
     async list(dir) {
       const names: string[] = [];

@@ -68,6 +68,7 @@ import { factsOf } from './monitoring/facts.ts';
 import { Monitor } from './monitoring/monitor.ts';
 import { HostImages } from './host/images.ts';
 import { Operations } from './operations/operations.ts';
+import { keepAgentReserve } from './host/reserves.ts';
 
 /** How long an agent that has replaced another one may take to find a leading agent. */
 const TAKE_OVER_MS = 10_000;
@@ -442,6 +443,7 @@ export class Agent {
     this.keeper.start(this.#life);
     this.#gate.watch(this.#life);
     watchForDismissal(this.#life, this, () => this.#leader);
+    keepAgentReserve(this.#life, agentDir(this.home, this.config.cluster, this.config.host));
     this.#life.every(ROTATE_EVERY_MS, 'rotating the log', async () => {
       await rotateLog(
         join(agentDir(this.home, this.config.cluster, this.config.host), 'agent.log'),

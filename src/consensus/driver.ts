@@ -132,6 +132,7 @@ export class Driver {
   }
 
   start(): void {
+    this.#options.storage.waitForSpace?.(true);
     const { hardState, snapshot } = this.#options.storage.start;
     const first = hardState.term === 0 && snapshot.conf.voters[0] === this.#options.self;
     // In a new group there is no leader to wait for, so its first voter starts an election at once.
@@ -143,6 +144,7 @@ export class Driver {
   /** Resolves when the loop has stopped. Pending proposals get the outcome `again`. */
   async stop(): Promise<void> {
     this.#halt();
+    this.#options.storage.waitForSpace?.(false);
     await this.#pumping;
   }
 

@@ -37,6 +37,7 @@ import { guardTablespacesTask, placeTablespacesTask, type SegmentEdit } from './
 import { forgetCarried } from './upgrade/carried.ts';
 import { reuseFiles, type ReuseOptions, type ReuseResult } from './upgrade/reuse.ts';
 import { historyOf, positionOnDisk, timelinesOf } from './wal-end.ts';
+import { withReserve } from '../system/reserve.ts';
 
 /** The state of a data directory. */
 export interface DataLook {
@@ -367,9 +368,12 @@ export function openDataDirectory(account: Account, path: string): DataDirectory
         },
       ),
     finishClone: async (label) => account.run(finishClone, { dataDir: await at(), label }),
-    configure: async (files, expected, signal) =>
-      account.run(configure, { dataDir: await at(), ...files, ...expected, signal }),
-    becomeStandby: async () => account.run(becomeStandby, { dataDir: await at() }),
+    configure: (files, expected, signal) =>
+      withReserve(path, async () =>
+        account.run(configure, { dataDir: await at(), ...files, ...expected, signal }),
+      ),
+    becomeStandby: () =>
+      withReserve(path, async () => account.run(becomeStandby, { dataDir: await at() })),
     terminate: (pids) => account.run(terminate, { pids }),
     guardTablespaces: async () => account.run(guardTablespacesTask, { dataDir: await at() }),
     placeTablespaces: async (log) =>

@@ -86,6 +86,7 @@ import type { Engine } from '../engine/find.ts';
 import { laterWritesTask, type LaterWrites } from '../engine/later-writes.ts';
 import { refuseBadSettings } from '../engine/refused-settings.ts';
 import type { EngineSpec, GroupSpec } from '../model/spec.ts';
+import { withRoom } from '../system/reserve.ts';
 
 const kept = new KeptReads();
 
@@ -126,6 +127,7 @@ export const MACHINE = {
   readSpace,
   /** The space of the file system on which a path is, or would be created. */
   diskSpace,
+  withRoom,
   /** Null if the member has no data directory. */
   async diskUsage(
     account: Account,

@@ -7,7 +7,7 @@
 import { dirname } from 'node:path';
 import { readFileSync } from '../system/paths/fs.ts';
 import { claimFolder } from '../system/companion.ts';
-import { endWith, fatalLine, log } from '../system/companion-log.ts';
+import { endWith, fatalLine, log, logLine } from '../system/companion-log.ts';
 import { PgorbitError, toReport, hasCode } from '../system/errors.ts';
 import type { ProcessId } from '../system/proc.ts';
 import { PREDECESSOR } from './channel.ts';
@@ -16,6 +16,8 @@ import { Supervisor, type SupervisorConfig } from './supervisor.ts';
 import { decodeText } from '../contract/format.ts';
 import { SUPERVISOR_FILE } from '../contract/router.ts';
 import { ownFolder } from '../system/paths/walk.ts';
+import { writeFully } from '../system/log-output.ts';
+import { inheritReserve, withReserve } from '../system/reserve.ts';
 
 export interface SupervisorFile extends SupervisorConfig {
   /** The VERSIONS.supervisor that the workers need. */
@@ -36,13 +38,16 @@ async function run(file: string | undefined): Promise<void> {
   };
   const lock = await claimFolder(ownFolder(dirname(file)), 'router');
   const supervisor = new Supervisor(read, (text) => log('warning', text));
+  // The agent waits for these lines, so they are also written to a full disk.
+  const answer = (line: string): Promise<void> =>
+    withReserve(dirname(file), async () => writeFully(2, line)).catch(() => undefined);
   const load = async (restart: boolean): Promise<void> => {
     await supervisor.load({ restart });
-    log('info', readyLine(process.pid));
+    await answer(logLine('info', readyLine(process.pid)));
   };
   // Log a failed reload in the format of a failed start, so that the agent finds the reason.
   const report = (error: unknown): void =>
-    void process.stderr.write(fatalLine(new Date().toISOString(), toReport(error)));
+    void answer(fatalLine(new Date().toISOString(), toReport(error)));
   const stop = async (): Promise<void> => {
     await supervisor.stop();
     await lock.release();
@@ -57,4 +62,5 @@ async function run(file: string | undefined): Promise<void> {
   await load(false);
 }
 
+inheritReserve();
 run(process.argv[2]).catch(endWith);

@@ -3,16 +3,21 @@
  * last line contains the reason, which the agent reads too.
  */
 import { PgorbitError, toReport, type ErrorReport } from './errors.ts';
+import { writeOrDrop } from './log-output.ts';
 
 const FATAL = ' fatal ';
+const STDERR = 2;
+
+export const logLine = (level: string, text: string): string =>
+  `${new Date().toISOString()} ${level} ${text}\n`;
 
 export function log(level: string, text: string): void {
-  process.stderr.write(`${new Date().toISOString()} ${level} ${text}\n`);
+  writeOrDrop(STDERR, logLine(level, text));
 }
 
 /** Logs the error and exits. */
 export function endWith(error: unknown): never {
-  process.stderr.write(fatalLine(new Date().toISOString(), toReport(error)));
+  writeOrDrop(STDERR, fatalLine(new Date().toISOString(), toReport(error)));
   process.exit(error instanceof PgorbitError ? error.exitCode : 1);
 }
 

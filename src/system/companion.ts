@@ -17,6 +17,7 @@ import { identify, isAlive, sendSignal, type ProcessId } from './proc.ts';
 import { programFile, runsFrom, type Program } from './programs.ts';
 import { bookVariable } from './addresses.ts';
 import { until } from './wait.ts';
+import { reserveVariable } from './reserve.ts';
 
 export interface Companion extends WatchedProcess {
   /** True if an earlier agent has started it from another build of pgorbit. */
@@ -79,7 +80,12 @@ export async function startCompanion(options: CompanionOptions): Promise<Compani
       user: null,
       cgroup: options.cgroup,
       log: log.fd,
-      environment: { ...options.environment, ...bookVariable(), ...accountVariable(options.user) },
+      environment: {
+        ...options.environment,
+        ...bookVariable(),
+        ...reserveVariable(),
+        ...accountVariable(options.user),
+      },
     }).catch((error: unknown) => {
       throw new PgorbitError(
         'operation-failed',

@@ -19,6 +19,7 @@ import {
   type Stats,
 } from './paths/fs.ts';
 import { ifMissing } from './errors.ts';
+import { withReserve } from './reserve.ts';
 
 /** The suffix of temporary files. Such a file may be deleted after a crash. */
 export const TEMPORARY = '.tmp';
@@ -39,12 +40,20 @@ export interface DurableOptions {
 
 /**
  * Replaces `file` atomically: writes and fsyncs a temporary file, renames it, and fsyncs the
- * folder, which must exist.
+ * folder, which must exist. On a full disk it uses the reserve.
  */
-export async function writeDurably(
+export function writeDurably(
   file: string,
   content: string | Buffer,
   options: DurableOptions = {},
+): Promise<void> {
+  return withReserve(dirname(file), () => replace(file, content, options));
+}
+
+async function replace(
+  file: string,
+  content: string | Buffer,
+  options: DurableOptions,
 ): Promise<void> {
   const folder = dirname(file);
   const aside = join(

@@ -1,5 +1,6 @@
 /** The agent's log: one JSON object per line. */
 import { pino, type Logger } from 'pino';
+import { BackgroundOutput, writeOrDrop } from './log-output.ts';
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent';
 
@@ -19,9 +20,6 @@ export interface Log {
 /** Fields that may contain a secret. Their values are masked in the top three levels of nesting. */
 const SECRET_FIELDS = ['password', 'conninfo', 'primary_conninfo', 'secrets', 'passphrase'];
 
-/** Further lines are dropped while this many characters wait for the disk. */
-const WAITING_AT_MOST = 4 * 1024 * 1024;
-
 /**
  * Creates a Log that writes to `fd` (by default 1, standard output). With `background`, no call
  * waits for the disk, which may hang; lines that are not written yet are written at the exit.
@@ -34,13 +32,10 @@ export function createLog(
     background?: boolean;
   } = {},
 ): Log {
-  const destination = pino.destination({
-    dest: options.fd ?? 1,
-    sync: options.background !== true,
-    maxLength: WAITING_AT_MOST,
-  });
-  // There is no other place to report to. Lines that could not be written are tried again.
-  if (options.background === true) destination.on('error', () => undefined);
+  const { fd = 1, background = false } = options;
+  const destination = background
+    ? new BackgroundOutput(fd)
+    : { write: (line: string): void => writeOrDrop(fd, line) };
   const logger: Logger = pino(
     {
       level: options.level ?? 'info',

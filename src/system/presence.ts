@@ -13,6 +13,7 @@ import { errnoOf, ifMissing, PgorbitError } from './errors.ts';
 import { pidNamespace } from './proc.ts';
 import { flock } from './process-lock.ts';
 import { until } from './wait.ts';
+import { withReserve } from './reserve.ts';
 
 const FILE = /^running\.(\d+)\.[\da-f]+$/;
 /** How long the processes of a container that was just killed may take to exit. */
@@ -42,7 +43,8 @@ export async function enterHost(dir: string): Promise<void> {
     if (!isLocked(join(dir, name))) await rm(join(dir, name), { force: true });
   const file = join(dir, `running.${namespaceNumber()}.${randomBytes(4).toString('hex')}`);
   // PostgreSQL's account gets the descriptor, and must not be able to write to the agent's folder.
-  const fd = openSync(file, constants.O_RDONLY | constants.O_CREAT | constants.O_EXCL, 0o600);
+  const flags = constants.O_RDONLY | constants.O_CREAT | constants.O_EXCL;
+  const fd = await withReserve(dir, async () => openSync(file, flags, 0o600), 'vital');
   // A command in another container may be testing the lock just now.
   if (!(await until(() => flock(fd, 'shared'), EXIT_MS, POLL_MS))) {
     closeSync(fd);

@@ -27,6 +27,7 @@ import { TEMPORARY } from './durable.ts';
 import { folderKey, identify, isAlive, type ProcessId } from './proc.ts';
 import { errnoOf, PgorbitError } from './errors.ts';
 import { sleep } from './lifecycle.ts';
+import { withReserve } from './reserve.ts';
 
 /** The process that owns a folder, and the other details in its file. */
 export type Owner<Details> = ProcessId & Partial<Details>;
@@ -130,13 +131,14 @@ async function hold<Details extends object>(
       hint: 'mount /proc',
     });
   const path = join(dir, file);
-  const publish = async (now: Details): Promise<void> => {
+  const write = async (now: Details): Promise<void> => {
     const aside = `${path}${TEMPORARY}`;
     // The temporary file may remain from a crash, and may belong to another account.
     await rm(aside, { force: true });
     await writeFile(aside, `${JSON.stringify({ ...self, ...now })}\n`, { mode: 0o644, flag: 'wx' });
     await rename(aside, path);
   };
+  const publish = (now: Details): Promise<void> => withReserve(dir, () => write(now), 'vital');
   await publish(details);
   let held = true;
   return {

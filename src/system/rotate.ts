@@ -10,11 +10,13 @@ import {
   openSync,
   readSync,
   renameSync,
+  rm,
   stat,
   statSync,
   writeSync,
 } from './paths/fs.ts';
-import { ifMissing } from './errors.ts';
+import { ifMissing, isFull } from './errors.ts';
+import { diskSpace } from './disk-space.ts';
 
 const LOG_LIMIT = 64 * 1024 * 1024;
 
@@ -26,9 +28,17 @@ const LOG_LIMIT = 64 * 1024 * 1024;
 export async function rotateLog(file: string, limit: number = LOG_LIMIT): Promise<boolean> {
   const found = await stat(file).catch(ifMissing(null));
   if (found === null || found.size <= limit) return false;
+  // The copy must not be what fills the disk.
+  if ((await diskSpace(file)).freeBytes < 2 * found.size) return false;
   const aside = `${file}.1.tmp`;
-  await copyFile(file, aside, constants.COPYFILE_FICLONE);
-  finish(file, aside);
+  try {
+    await copyFile(file, aside, constants.COPYFILE_FICLONE);
+    finish(file, aside);
+  } catch (error) {
+    await rm(aside, { force: true });
+    if (isFull(error)) return false;
+    throw error;
+  }
   renameSync(aside, `${file}.1`);
   return true;
 }

@@ -15,6 +15,7 @@ import { socketIn } from './lines.ts';
 import type { Topology } from './topology.ts';
 import { TOPOLOGY_LINE, type Content } from '../contract/topology.ts';
 import { withHeldName } from '../system/paths/held.ts';
+import { withReserve } from '../system/reserve.ts';
 
 /** A client is disconnected if more than this many bytes wait to be sent to it. */
 const WAITING_AT_MOST = 1024 * 1024;
@@ -62,7 +63,9 @@ export class TopologyFeed {
     await chmod(folder, 0o700);
     // Node deletes the path on which it listens when it closes, by which time it may lead elsewhere.
     const first = join(folder, randomBytes(8).toString('hex'));
-    await withHeldName(first, (held) => once(this.#server.listen(held), 'listening'));
+    await withReserve(folder, () =>
+      withHeldName(first, (held) => once(this.#server.listen(held), 'listening')),
+    );
     await rename(first, path);
     await chmod(path, 0o660);
     await giveTo(path, user);

@@ -8,6 +8,7 @@ import { BALLAST_FILE } from './space.ts';
 import { FENCE_FILE } from './fencemark.ts';
 import { MARKER_FILE } from './marker.ts';
 import { EMPTIED_AT_START } from '../engine/rewind/paths.ts';
+import { RESERVE_FILE } from '../system/reserve.ts';
 
 /** Files in the data directory that describe the source's running server or another backup. */
 const TOP_FILES = new Set([
@@ -33,6 +34,7 @@ export function isOwnEntry(name: string): boolean {
     name === MARKER_FILE ||
     name === FENCE_FILE ||
     name === BALLAST_FILE ||
+    name === RESERVE_FILE ||
     /^\.?lock\b/.test(name) ||
     name.endsWith('.tmp')
   );

@@ -19,6 +19,7 @@ import { readText } from '../system/durable.ts';
 import { isOneMachineOnly } from './filesystem.ts';
 import { judgeLock, ownerOf, sameOwner, surroundings, type Surroundings } from './lock-owner.ts';
 import type { LockOwner } from '../contract/member-files.ts';
+import { withReserve } from '../system/reserve.ts';
 
 export { lockOwner } from './lock-owner.ts';
 
@@ -120,7 +121,15 @@ async function advance(dir: string, from: number, owner: LockOwner | null): Prom
   const next = from + 1;
   const aside = join(dir, `.lock.${process.pid}.${randomBytes(6).toString('hex')}.tmp`);
   // Without the flush, a power failure could leave an empty lock file.
-  await writeFile(aside, `${JSON.stringify({ format: 1, owner })}\n`, { flag: 'wx', flush: true });
+  await withReserve(dir, () =>
+    writeFile(aside, `${JSON.stringify({ format: 1, owner })}\n`, {
+      flag: 'wx',
+      flush: true,
+    }).catch(async (error: unknown) => {
+      await rm(aside, { force: true });
+      throw error;
+    }),
+  );
   try {
     await link(aside, join(dir, `lock.${next}`));
   } catch (error) {

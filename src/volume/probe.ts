@@ -12,12 +12,13 @@ import {
   rm,
   writeFile,
 } from '../system/paths/fs.ts';
-import { errnoOf, PgorbitError } from '../system/errors.ts';
+import { errnoOf, hasCode, PgorbitError } from '../system/errors.ts';
 import type { DriverName } from '../model/spec.ts';
 import { complaint, which } from './command.ts';
 import { fileSystemOf } from './filesystem.ts';
 import { onSubvolumes } from './btrfs-command.ts';
 import { withMemberFolder } from './marker.ts';
+import { withReserve } from '../system/reserve.ts';
 
 export interface Choice {
   driver: DriverName;
@@ -32,12 +33,14 @@ export interface ProbeFacts {
   reflink: string | null;
 }
 
+const COPIES: Choice = { driver: 'copy', why: 'the manifest requests ordinary copies' };
+
 const CREATE_HINT =
   'create a volume that supports clones: `pgorbit volume create PATH --size 20GB` (as root), put it on XFS or btrfs, or use `driver: copy`, which needs space for a full copy per replica';
 
 /** Chooses the driver. @throws `no-clone-support` if `wanted` does not work. */
 export function decideDriver(path: string, wanted: DriverName | 'auto', facts: ProbeFacts): Choice {
-  if (wanted === 'copy') return { driver: 'copy', why: 'the manifest requests ordinary copies' };
+  if (wanted === 'copy') return COPIES;
   if (wanted !== 'auto') {
     const obstacle = wanted === 'btrfs' ? facts.btrfs : facts.reflink;
     if (obstacle === null)
@@ -70,6 +73,16 @@ export function decideDriver(path: string, wanted: DriverName | 'auto', facts: P
 
 /** @throws `no-clone-support`, `permission` (the folder is not writable), `volume-full` */
 export async function chooseDriver(path: string, wanted: DriverName | 'auto'): Promise<Choice> {
+  try {
+    return await withReserve(path, () => probe(path, wanted));
+  } catch (error) {
+    // An agent that starts has to take charge of a member whose disk is full.
+    if (wanted === 'copy' && hasCode(error, 'volume-full')) return COPIES;
+    throw error;
+  }
+}
+
+async function probe(path: string, wanted: DriverName | 'auto'): Promise<Choice> {
   const fileSystem = await fileSystemOf(path);
   const folder = await mkdtemp(join(path, '.pgorbit-probe-')).catch((error: unknown) => {
     throw unwritable(path, error);

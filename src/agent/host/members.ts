@@ -35,7 +35,7 @@ import { pauseOf } from '../../members/paused.ts';
 import { placeOf, type Place } from '../../common/place.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
 import type { LocalMember } from '../../members/postgres/views/feed.ts';
-import { volumeMemberDir } from '../../system/home.ts';
+import { agentDir, volumeMemberDir } from '../../system/home.ts';
 import { ROLES, runDetached, type HostedMember } from './roles.ts';
 import { reach } from '../../system/reach.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
@@ -52,6 +52,7 @@ import type { RpcClient } from '../../common/rpc/client.ts';
 import { storageHostAt } from './storage-host.ts';
 import { routedRules, type RoutedRules } from '../../engine/routed-rules.ts';
 import type { Inspector } from '../../members/postgres/top/inspector.ts';
+import { keepMemberReserve } from './reserves.ts';
 
 /** How long a call waits for the runner of a member, because the agent may just have started. */
 const BEGIN_MS = 10_000;
@@ -430,6 +431,7 @@ export class HostMembers {
     life.every(60_000, 'log rotation', async () => {
       await rotateLog(place.logFile);
     });
+    keepMemberReserve(life, place, agentDir(this.#options.home, place.cluster, place.host));
     charge.runner.start(life);
     const { role } = member;
     this.#running.set(key, { ...charge, role, place, socketDir, leased: false, leaves, life });

@@ -3,6 +3,7 @@
  * numbered across restarts. Events that repeat are counted (repeats.ts).
  * They are written in the background, because the agent has to keep working while its disk hangs.
  */
+import { dirname } from 'node:path';
 import { appendFile, readFileSync, rename, stat } from '../../system/paths/fs.ts';
 import { errnoOf } from '../../system/errors.ts';
 import { Bell } from '../../system/lifecycle.ts';
@@ -15,6 +16,7 @@ import {
 import { decodeText } from '../../contract/format.ts';
 import { EVENT } from '../../contract/home.ts';
 import { Repeats } from './repeats.ts';
+import { withReserve } from '../../system/reserve.ts';
 
 export interface EventLogOptions {
   /** The newer file. The older one has the same name with `.1` appended. The folder must exist. */
@@ -110,7 +112,9 @@ export class EventLog {
       ...(draft.changes && { changes: draft.changes }),
     };
     const line = `${JSON.stringify(event)}\n`;
-    this.#written = this.#written.then(() => this.#write(line));
+    this.#written = this.#written
+      .then(() => withReserve(dirname(this.#options.file), () => this.#write(line), 'minor'))
+      .catch((error: unknown) => this.#options.onError(error, 'writing the event log'));
     this.#recent.push(event);
     if (this.#recent.length > RECENT) this.#recent.shift();
     for (const waiter of this.#waiters) waiter.ring();
@@ -168,7 +172,7 @@ export class EventLog {
       // If the disk is full, part of the line may have been written.
       this.#torn = true;
       this.#size = (await stat(this.#options.file).catch(() => null))?.size ?? 0;
-      this.#options.onError(error, 'writing the event log');
+      throw error;
     }
   }
 }

@@ -13,6 +13,7 @@ import {
   type ArchiverStatus,
 } from '../../contract/backups.ts';
 import { decodeIfSound, type Format } from '../../contract/format.ts';
+import { withReserve } from '../../system/reserve.ts';
 
 export const configFile = (dir: string): string => join(dir, 'archiver.json');
 const statusFile = (dir: string): string => join(dir, 'status.json');
@@ -37,7 +38,8 @@ export const readStatus = (dir: string): Promise<ArchiverStatus | null> =>
  */
 export async function writeStatus(dir: string, status: ArchiverStatus): Promise<void> {
   const aside = `${statusFile(dir)}.tmp`;
-  await writeFile(aside, `${JSON.stringify(status)}\n`, { mode: 0o600 });
+  const text = `${JSON.stringify(status)}\n`;
+  await withReserve(dir, () => writeFile(aside, text, { mode: 0o600 }), 'minor');
   await rename(aside, statusFile(dir));
 }
 

@@ -15,6 +15,7 @@ import { readConfig, writeStatus } from './files.ts';
 import type { ArchiverFile } from '../../contract/backups.ts';
 import { inheritBook } from '../../system/addresses.ts';
 import { ownFolder } from '../../system/paths/walk.ts';
+import { inheritReserve } from '../../system/reserve.ts';
 
 /** How often the configuration is read and the status is written. */
 const TICK_MS = 500;
@@ -111,4 +112,5 @@ async function main(file: string | undefined): Promise<void> {
 }
 
 inheritBook();
+inheritReserve();
 main(process.argv[2]).catch(endWith);

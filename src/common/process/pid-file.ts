@@ -8,6 +8,7 @@ import { UNTOLD, type AgentDetails } from '../../contract/agent-process.ts';
 import { RELEASE } from '../../contract/release.ts';
 import { alreadyRuns, lockFolder, ownerOf } from '../../system/process-lock.ts';
 import { bootId, isAlive, type ProcessId } from '../../system/proc.ts';
+import { useReserve } from '../../system/reserve.ts';
 
 export type AgentProcess = ProcessId & AgentDetails;
 
@@ -37,11 +38,12 @@ export function deadAgent(dir: string): Promise<number | null> {
 }
 
 /**
- * Makes this process the agent of `dir`.
+ * Makes this process the agent of `dir`, and lets it use the reserve there.
  * @throws `locked` while another agent runs there.
  */
 export async function claimAgentDir(dir: string, build: string): Promise<AgentClaim> {
   const details: AgentDetails = { listens: null, release: RELEASE, build, waitsFor: [LEADER] };
+  useReserve(dir);
   const refusal = alreadyRuns('agent', dir);
   const lock = await lockFolder<AgentDetails>(dir, { file: FILE, details, mode: 0o700, refusal });
   return {

@@ -7,7 +7,8 @@
  *
  * When save() resolves, everything that it was given with `mustSync` is on disk. After a failed
  * write the log refuses all calls until it is opened again, because after a failed fsync nobody
- * knows what is on disk.
+ * knows what is on disk. A full disk is the exception: the write is undone, and repeated as a whole
+ * with the reserve. If that is used up, save() and compact() wait for space.
  */
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
@@ -26,6 +27,8 @@ import { encodeFrame, scanFrames } from './frame.ts';
 import { joinSnapshot, LOG_VERSION, replay, type LogRecord, type Recovered } from './recover.ts';
 import type { RaftStorage } from './storage.ts';
 import { refuseNewer } from '../../contract/format.ts';
+import { withReserve } from '../../system/reserve.ts';
+import { sleep } from '../../system/lifecycle.ts';
 
 export interface FileLogOptions {
   /** Size after which a new segment is started, in bytes. */
@@ -40,6 +43,7 @@ interface Segment {
   maxIndex: number;
 }
 
+const RETRY_MS = 200;
 const NUMBER_WIDTH = 12;
 const nameOf = (prefix: string, number: number): string =>
   `${prefix}-${String(number).padStart(NUMBER_WIDTH, '0')}`;
@@ -61,6 +65,7 @@ export class FileLog implements RaftStorage {
   #control: Control | null = null;
   #commit = 0;
   #failure: PgorbitError | undefined;
+  #mayWait = false;
 
   private constructor(dir: string, options: FileLogOptions) {
     this.dir = dir;
@@ -138,6 +143,10 @@ export class FileLog implements RaftStorage {
     });
   }
 
+  waitForSpace(waits: boolean): void {
+    this.#mayWait = waits;
+  }
+
   async close(): Promise<void> {
     await this.#handle?.close();
     this.#handle = undefined;
@@ -163,16 +172,41 @@ export class FileLog implements RaftStorage {
     }
   }
 
+  /** @param write can be repeated after it has failed */
+  async #withSpace(write: () => Promise<void>): Promise<void> {
+    for (; ; await sleep(RETRY_MS)) {
+      try {
+        return await withReserve(this.dir, write, 'vital');
+      } catch (error) {
+        if (!isFull(error) || !this.#mayWait) throw error;
+      }
+    }
+  }
+
+  #writeWhole(name: string, payload: object): Promise<void> {
+    const frame = encodeFrame({ v: LOG_VERSION, ...payload });
+    return this.#withSpace(() => writeDurably(join(this.dir, name), frame));
+  }
+
+  async #writeFrame(record: LogRecord): Promise<void> {
+    const frame = encodeFrame(record);
+    let isTorn = false;
+    await this.#withSpace(async () => {
+      if (isTorn) await this.#handle!.truncate(this.#size);
+      isTorn = true;
+      await this.#handle!.appendFile(frame);
+      await this.#handle!.datasync();
+    });
+    this.#size += frame.length;
+  }
+
   async #writeControl(control: Control): Promise<void> {
-    await writeDurably(join(this.dir, 'control'), encodeFrame({ v: LOG_VERSION, ...control }));
+    await this.#writeWhole('control', control);
     this.#control = control;
   }
 
   async #writeSnapshot(snapshot: Snapshot): Promise<void> {
-    await writeDurably(
-      join(this.dir, nameOf('snapshot', snapshot.index)),
-      encodeFrame({ v: LOG_VERSION, snapshot }),
-    );
+    await this.#writeWhole(nameOf('snapshot', snapshot.index), { snapshot });
     for (const index of numbered(await readdir(this.dir), 'snapshot')) {
       if (index !== snapshot.index) await rm(join(this.dir, nameOf('snapshot', index)));
     }
@@ -180,10 +214,7 @@ export class FileLog implements RaftStorage {
 
   async #append(record: LogRecord): Promise<void> {
     if (this.#handle === undefined || this.#size >= this.#segmentBytes) await this.#rotate();
-    const frame = encodeFrame(record);
-    await this.#handle!.appendFile(frame);
-    await this.#handle!.datasync();
-    this.#size += frame.length;
+    await this.#writeFrame(record);
     const segment = this.#segments.at(-1)!;
     if (record.kind === 'save')
       for (const entry of record.entries)
@@ -193,14 +224,13 @@ export class FileLog implements RaftStorage {
   async #rotate(): Promise<void> {
     await this.close();
     const number = (this.#segments.at(-1)?.number ?? 0) + 1;
-    this.#handle = await open(join(this.dir, nameOf('log', number)), 'ax', 0o600);
+    await this.#withSpace(async () => {
+      this.#handle = await open(join(this.dir, nameOf('log', number)), 'ax', 0o600);
+    });
     this.#segments.push({ number, maxIndex: 0 });
     this.#size = 0;
-    const frame = encodeFrame({ kind: 'segment', v: LOG_VERSION, number } satisfies LogRecord);
-    await this.#handle.appendFile(frame);
-    await this.#handle.datasync();
+    await this.#writeFrame({ kind: 'segment', v: LOG_VERSION, number });
     await syncFolder(this.dir);
-    this.#size = frame.length;
   }
 
   async #reset(index: number): Promise<void> {

@@ -15,5 +15,7 @@ export interface RaftStorage {
   save(ready: Pick<Ready, 'hardState' | 'entries' | 'snapshot' | 'mustSync'>): Promise<void>;
   /** Stores a snapshot that this node has created, and removes the entries that it covers. */
   compact(snapshot: Snapshot): Promise<void>;
+  /** Whether a write waits while the disk is full, also one that has begun. At first it fails. */
+  waitForSpace?(waits: boolean): void;
   close(): Promise<void>;
 }

@@ -13,8 +13,9 @@ import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { lockFolder } from '../../system/process-lock.ts';
 import { isLeaderless, withNamedCluster } from '../../common/client/cluster.ts';
 import type { Control } from '../../common/control.ts';
-import { writeError } from '../../common/client/files.ts';
+import { names, writeError } from '../../common/client/files.ts';
 import { makePassable } from '../../system/files.ts';
+import { useReserve } from '../../system/reserve.ts';
 
 const FILE = 'up.lock';
 const RENEW_MS = LOCK_EXPIRY_MS / 3;
@@ -74,6 +75,8 @@ export async function withLock<T>(
   const made = await makePassable(dir).catch((cause: unknown) => {
     throw writeError(dir, cause);
   });
+  // The commands that free space need the lock, too.
+  for (const host of await names(dir)) useReserve(join(dir, host, 'agent'));
   const lock = await lockFolder<{ command: string; since: string }>(dir, {
     file: FILE,
     details: { command, since: new Date().toISOString() },

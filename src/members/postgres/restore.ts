@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { chmod, mkdir, rename, rm, writeFile } from '../../system/paths/fs.ts';
 import type { SegmentEdit } from '../../engine/tablespaces.ts';
 import { readText, writeDurably } from '../../system/durable.ts';
+import { withReserve } from '../../system/reserve.ts';
 
 const SCRIPT = `#!/bin/sh
 # Called by PostgreSQL as restore_command: $1 is the file it looks for, $2 where it wants it.
@@ -37,7 +38,7 @@ export function restoreCommand(homeDir: string): string {
 export async function writeRestoreScript(homeDir: string): Promise<void> {
   await mkdir(homeDir, { recursive: true });
   const aside = join(homeDir, 'restore.sh.new');
-  await writeFile(aside, SCRIPT, { mode: 0o755 });
+  await withReserve(homeDir, () => writeFile(aside, SCRIPT, { mode: 0o755 }));
   await chmod(aside, 0o755);
   await rename(aside, join(homeDir, 'restore.sh'));
 }
@@ -45,7 +46,7 @@ export async function writeRestoreScript(homeDir: string): Promise<void> {
 /** Lets recovery read missing WAL from `walDir` from now on. */
 export async function openRestore(homeDir: string, walDir: string): Promise<void> {
   const aside = `${markerFile(homeDir)}.new`;
-  await writeFile(aside, `${walDir}\n`, { mode: 0o644 });
+  await withReserve(homeDir, () => writeFile(aside, `${walDir}\n`, { mode: 0o644 }));
   await chmod(aside, 0o644);
   await rename(aside, markerFile(homeDir));
 }

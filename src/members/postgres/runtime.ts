@@ -11,6 +11,7 @@ import type { ProcessId } from '../../system/proc.ts';
 import { RUNTIME, type Runtime } from '../../contract/member-files.ts';
 import { decodeText } from '../../contract/format.ts';
 import { hasCode } from '../../system/errors.ts';
+import { withReserve } from '../../system/reserve.ts';
 
 /**
  * Whether the server has accepted writes although it should follow. A missing standby.signal also
@@ -73,6 +74,6 @@ export const readPromotionAsked = (homeDir: string): Promise<string | null> =>
 /** The file is not flushed: it concerns a process, which a crash of the machine ends too. */
 export async function writePromotionAsked(homeDir: string, key: string): Promise<void> {
   const file = askedFile(homeDir);
-  await writeFile(file + TEMPORARY, key, { mode: 0o600 });
+  await withReserve(homeDir, () => writeFile(file + TEMPORARY, key, { mode: 0o600 }));
   await rename(file + TEMPORARY, file);
 }

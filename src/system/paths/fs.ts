@@ -37,6 +37,7 @@ export {
   readlinkSync,
   readSync,
   statSync,
+  write,
   writeSync,
   type BigIntStats,
   type Dirent,

@@ -2,7 +2,15 @@
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import type { AddressInfo, Server } from 'node:net';
-import { mkdtempSync, rmSync, chmodSync, readdirSync, readlinkSync } from 'node:fs';
+import {
+  appendFileSync,
+  mkdtempSync,
+  rmSync,
+  chmodSync,
+  readdirSync,
+  readlinkSync,
+  statfsSync,
+} from 'node:fs';
 import { open, stat, type FileHandle } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -90,6 +98,14 @@ export function smallDisk(megabytes: number): string {
   ]);
   onTestFinished(() => void execFileSync('umount', ['-l', folder]));
   return folder;
+}
+
+/** Takes all free space of a smallDisk(), and returns the file that has it. */
+export function fillDisk(folder: string): string {
+  const { bavail, bsize } = statfsSync(folder);
+  const file = join(folder, 'filler');
+  appendFileSync(file, Buffer.alloc(bavail * bsize));
+  return file;
 }
 
 export function openFilesBelow(dir: string): string[] {

@@ -14,6 +14,8 @@ const LOOK_MS = 250;
 const NAMED = 5;
 /** A postmaster that hangs does not pass an immediate shutdown on, so its processes are killed. */
 const KILL_AFTER_MS = 1_000;
+/** A checkpoint creates a few small files, and PostgreSQL panics if they find no space. */
+const CHECKPOINT_BYTES = 2 * 2 ** 20;
 
 /**
  * @returns true if the server has stopped; false if a smart shutdown still waits for clients, or if
@@ -59,7 +61,9 @@ export async function stopServer(
   await member.connections.close();
   if (mode === 'immediate') return within(STANDSTILL_MS);
   if (mode === 'smart') return within(500);
-  return stopFast(member, postmaster, within, signal);
+  return machine.withRoom(member.place.dir, CHECKPOINT_BYTES, () =>
+    stopFast(member, postmaster, within, signal),
+  );
 }
 
 /**

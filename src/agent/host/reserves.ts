@@ -1,0 +1,23 @@
+/** Keeps a reserve (system/reserve.ts) on the agent's disk, and on the disk of each local member. */
+import { holdingOf, type Place } from '../../common/place.ts';
+import type { Lifecycle } from '../../system/lifecycle.ts';
+import { deviceOf, useReserve } from '../../system/reserve.ts';
+
+const EVERY_MS = 2_000;
+
+export function keepAgentReserve(life: Lifecycle, agentDir: string): void {
+  const reserve = useReserve(agentDir);
+  life.every(EVERY_MS, 'filling the reserve', () => reserve.fill());
+}
+
+/** The reserve is in the member's folder, and is deleted with it. Volumes have ballast instead. */
+export function keepMemberReserve(life: Lifecycle, place: Place, agentDir: string): void {
+  if (place.storage !== 'local') return;
+  const reserve = useReserve(place.dir);
+  life.every(EVERY_MS, 'filling the reserve', async () => {
+    if ((await deviceOf(place.dir)) === (await deviceOf(agentDir))) return;
+    // The member's loop reports a folder that is not its own.
+    const holding = await holdingOf(place).catch(() => null);
+    if (holding?.kind === 'data') await reserve.fill();
+  });
+}
