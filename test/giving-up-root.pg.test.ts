@@ -19,7 +19,7 @@ async function prepare(...node: [string, ...string[]]) {
   const file = join(cluster.folder, 'm.yaml');
   writeFileSync(
     file,
-    quorumManifest({ cluster: 'c', version: 18, firstPort: cluster.firstPort }).replace(
+    quorumManifest({ cluster: 'test', version: 18, firstPort: cluster.firstPort }).replace(
       '    commit:',
       `    router: { rw: ${rw}, ro: ${rw + 1}, split: ${rw + 2} }\n$&`,
     ),
