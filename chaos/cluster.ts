@@ -2,7 +2,7 @@
  * The cluster into which faults are injected. It is created as a user would: `up` runs on the first
  * host, the other hosts join with tokens, and an operator logs in from another machine.
  */
-import { writeFile } from 'node:fs/promises';
+import { stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { CallName, Calls } from '../src/common/api/calls.ts';
 import { readIdentity } from '../src/common/identity/files.ts';
@@ -13,6 +13,7 @@ import { sleep } from '../src/system/lifecycle.ts';
 import type { Ended } from '../test/support/program.ts';
 import type { Place } from './clients/protocol.ts';
 import { onThisComputer } from './computer.ts';
+import type { Holdings } from './discarded.ts';
 import { ChaosHost, describeEnd } from './host.ts';
 import { upAndJoin } from './machines/join.ts';
 import type { Lab } from './machines/lab.ts';
@@ -181,6 +182,17 @@ export class ChaosCluster {
   folderOf(member: string): string {
     const { name, computer } = this.host(this.topology.members[member]?.host ?? '');
     return memberDir(computer.outerHome, CLUSTER, name, 'main', member);
+  }
+
+  /** Has no directories on a volume, whose members are also recloned to free space. */
+  async holdings({ groups: [group] }: StatusDocument): Promise<Holdings> {
+    const { storage, members } = this.topology;
+    const directories: Record<string, string> = {};
+    for (const member of storage === 'local' ? Object.keys(members) : []) {
+      const { ino, birthtimeMs } = await stat(join(this.folderOf(member), 'storage', 'data'));
+      directories[member] = `${ino} ${birthtimeMs}`;
+    }
+    return { term: group?.term ?? 0, directories };
   }
 
   async group(): Promise<GroupStatus> {

@@ -42,6 +42,8 @@ export class ChaosHost {
   /** The agent is not restarted before this time, according to performance.now(). */
   #restartAt = 0;
   #agent: ProcessId | null = null;
+  /** The processes that each fault has stopped. */
+  #stopped: (readonly number[] | 'all')[] = [];
 
   constructor(computer: Computer) {
     this.computer = computer;
@@ -89,6 +91,24 @@ export class ChaosHost {
     return [...this.postmasters(), ...this.#running(/\/logger\/main\.js /)];
   }
 
+  /** The processes that replay WAL. */
+  startupProcesses(): ProcessId[] {
+    return this.#running(/^postgres: (\S+ )?startup/).flatMap((pid) => identify(pid) ?? []);
+  }
+
+  /** Like pg_terminate_backend(). Returns whether there was a WAL receiver. */
+  endWalReceivers(): boolean {
+    const receivers = this.#running(/^postgres: (\S+ )?walreceiver/);
+    return receivers.filter((pid) => sendSignal(pid, 'SIGTERM')).length > 0;
+  }
+
+  /** Stops a process until `over` resolves, or for as long as another fault stops it. */
+  async holdUp(id: ProcessId, over: Promise<void>): Promise<void> {
+    if (isAlive(id)) sendSignal(id.pid, 'SIGSTOP');
+    await over;
+    if (isAlive(id) && !this.#isStopped(id.pid)) sendSignal(id.pid, 'SIGCONT');
+  }
+
   /** The NBD servers for the image of a member. */
   exporters(member: string): number[] {
     return this.#running(new RegExp(`^nbdkit .*/exports/main/${member}/`));
@@ -131,8 +151,9 @@ export class ChaosHost {
     }
   }
 
-  /** Stops these processes with SIGSTOP, or else all. */
+  /** Stops these processes with SIGSTOP, or else all. Others that a watchdog stops stay so. */
   stop(pids?: readonly number[]): Promise<Undo> {
+    this.#stopped.push(pids ?? 'all');
     return this.#suffer(
       'stopped',
       async () =>
@@ -140,7 +161,8 @@ export class ChaosHost {
       async () => {
         // nsenter stops itself as long as its command is stopped, so it comes last.
         for (const pid of [...this.processes(), ...this.computer.processes()])
-          sendSignal(pid, 'SIGCONT');
+          if (this.#isStopped(pid)) sendSignal(pid, 'SIGCONT');
+        this.#stopped = [];
       },
     );
   }
@@ -229,6 +251,10 @@ export class ChaosHost {
       add(-1);
       if (!this.#has(damage)) await end();
     };
+  }
+
+  #isStopped(pid: number): boolean {
+    return this.#stopped.some((pids) => pids === 'all' || pids.includes(pid));
   }
 
   #has(...kinds: Damage[]): boolean {

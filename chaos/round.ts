@@ -9,9 +9,11 @@ import type { ChaosClient } from './clients/client.ts';
 import { clock, emptyHistory, type ClientHistory, type Place } from './clients/protocol.ts';
 import { startWatch } from './clients/watch.ts';
 import type { ChaosCluster } from './cluster.ts';
+import { discardedData } from './discarded.ts';
 import { removeTemporaryMember } from './faults/commands.ts';
 import { injectFaults } from './faults/inject.ts';
 import { describeFault, drawPlan, isCalm, planOf, type FaultKind } from './faults/plan.ts';
+import { resumeReplay } from './faults/servers.ts';
 import { falseHealth } from './health.ts';
 import { longestGap } from './history.ts';
 import { Monitor } from './monitor.ts';
@@ -94,6 +96,7 @@ export async function runRound(
     const monitor = new Monitor(cluster, await cluster.waitHealthy(HEALTHY_MS), note);
     evidence.monitor = monitor;
     const before = processesIn(monitor.status);
+    const held = await cluster.holdings(monitor.status);
     const { remote, local, routers } = await cluster.places();
     const firstLsn = await makeTables(primaryOf(monitor.status, remote));
     const watched = emptyHistory();
@@ -116,14 +119,17 @@ export async function runRound(
     }
 
     const from = clock();
-    const context = { cluster, note, status: () => monitor.status };
+    const context = { cluster, note, places: remote, status: () => monitor.status };
     note(`faults begin (the clients' clock: ${from.toFixed(0)} ms): ${result.faults.join(', ')}`);
     await injectFaults(context, plan.faults, (kind) => result.injected.push(kind));
-    if (result.injected.includes('fill-disk'))
+    if (result.injected.some((kind) => kind.startsWith('fill-')))
       await Promise.all(cluster.hosts.map((host) => host.removeBallast()));
     // After a boot, the volume is not there until the agent has mounted it.
     if (result.injected.includes('fill-volume'))
       tending.every(1_000, 'freeing the volume', () => cluster.host(STORAGE).removeBallast());
+    // Another fault may have kept the end of a pause from a replica.
+    if (result.injected.some((kind) => kind.startsWith('pause-replay')))
+      tending.every(2_000, 'resuming replay', () => resumeReplay(context));
     const healed = clock();
     note('faults are over');
     tending.every(2_000, 'removing a member', () => removeTemporaryMember(context));
@@ -142,6 +148,10 @@ export async function runRound(
     const primary = primaryOf(last, remote);
     const ending = { cluster, primary, places: remote, histories, from: firstLsn };
     Object.assign(result, await verify(ending));
+    const primaries = new Set(acks.map(({ member }) => member));
+    result.failures.push(
+      ...discardedData(result.injected, held, await cluster.holdings(last), primaries),
+    );
     if (isCalm(plan) && processesIn(last) !== before)
       result.failures.push(`hiccups have turned ${before} into ${processesIn(last)}`);
   } catch (error) {

@@ -1,5 +1,6 @@
 /** What the functions that inject faults have in common. */
 import type { StatusDocument } from '../../src/model/api.ts';
+import type { Place } from '../clients/protocol.ts';
 import type { ChaosCluster } from '../cluster.ts';
 import type { ChaosHost } from '../host.ts';
 import { STORAGE } from '../topologies.ts';
@@ -7,6 +8,8 @@ import { losesDisk, type Aim, type Fault } from './plan.ts';
 
 export interface FaultContext {
   cluster: ChaosCluster;
+  /** The members with data. */
+  places: readonly Place[];
   /** The last known status. */
   status: () => StatusDocument;
   note: (text: string) => void;

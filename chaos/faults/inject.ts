@@ -9,6 +9,7 @@ import { addTemporaryMember, command } from './commands.ts';
 import { aimedAt, choose, type FaultContext } from './context.ts';
 import { losesDisk, type Fault, type FaultKind } from './plan.ts';
 import { cutPower, revertDisk, secondFailure, wipe } from './power.ts';
+import { fillServer, pauseReplay, slowReplay, thenDisconnect, writeBulk } from './servers.ts';
 
 const BREATH_MS: readonly [number, number] = [150, 2_000];
 const NBD_PORTS: readonly [number, number] = [10_809, 10_999];
@@ -90,6 +91,16 @@ const STARTS: Record<FaultKind, Start> = {
   'short-cut-pair': (scene) => STARTS['cut-pair'](scene),
   'short-pause-agent': (scene) => STARTS['freeze-agent'](scene),
   'short-pause-host': (scene) => STARTS['freeze-host'](scene),
+  'slow-replay': slowReplay,
+  'slow-replay-cut': (scene) => thenDisconnect(scene, slowReplay(scene)),
+  'pause-replay': pauseReplay,
+  'pause-replay-cut': (scene) => thenDisconnect(scene, pauseReplay(scene)),
+  'fill-primary': (scene) => fillDisks(scene, [scene.host]),
+  'fill-followers': (scene) => fillDisks(scene, scene.others),
+  'fill-all': (scene) => fillDisks(scene, scene.cluster.hosts),
+  'fill-server': (scene) => fillServer(scene, scene.host),
+  'lose-agent': (scene) => STARTS['kill-agent'](scene),
+  'hang-agent': (scene) => STARTS['freeze-agent'](scene),
   'second-failure': (scene) => secondFailure(scene, scene.host),
   switchover: (scene) => {
     const ended = command(scene, 'switchover');
@@ -134,7 +145,7 @@ async function start(context: FaultContext, fault: Fault): Promise<Undo | null> 
   const others = cluster.hosts.filter((one) => one !== host);
   const peer = choose(others, pick[1]);
   if (!isCommand(kind)) {
-    const one = kind === 'power-cut-all' ? 'all hosts' : host.name;
+    const one = victimsOf(kind, host);
     const victims = /pair|two/.test(kind) ? `${one} and ${peer.name}` : one;
     note(
       `${kind} of ${victims} (${aim})${lasts === 0 ? '' : ` for ${(lasts / 1000).toFixed(1)} s`}`,
@@ -143,6 +154,19 @@ async function start(context: FaultContext, fault: Fault): Promise<Undo | null> 
   }
   const [near, far] = [cluster.lab.client(NEAR), cluster.lab.client(FAR)];
   return STARTS[kind]({ ...context, fault, host, others, peer, near, far });
+}
+
+function victimsOf(kind: FaultKind, { name }: ChaosHost): string {
+  if (kind === 'power-cut-all' || kind === 'fill-all') return 'all hosts';
+  if (kind === 'fill-followers') return `all hosts but ${name}`;
+  return kind.includes('-replay') ? 'all replicas' : name;
+}
+
+/** The load alone might fit into the files that the servers have already. */
+async function fillDisks(scene: Scene, hosts: readonly ChaosHost[]): Promise<Undo> {
+  const ends = await Promise.all(hosts.map((host) => host.fillDisk()));
+  await writeBulk(scene);
+  return async () => void (await Promise.all(ends.map((end) => end())));
 }
 
 const done: Undo = async () => undefined;

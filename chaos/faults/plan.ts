@@ -47,6 +47,16 @@ export type FaultKind =
   | 'short-cut-pair'
   | 'short-pause-agent'
   | 'short-pause-host'
+  | 'slow-replay'
+  | 'slow-replay-cut'
+  | 'pause-replay'
+  | 'pause-replay-cut'
+  | 'fill-primary'
+  | 'fill-followers'
+  | 'fill-all'
+  | 'fill-server'
+  | 'lose-agent'
+  | 'hang-agent'
   | 'second-failure'
   | 'switchover'
   | 'add-and-remove';
@@ -77,6 +87,8 @@ interface Kind {
   losesDisk?: true;
   /** Whether such faults, one after the other, must restart nothing and begin no term. */
   isHiccup?: true;
+  /** Whether the fault shows its effect only if it lasts. */
+  isLasting?: true;
 }
 
 const HOSTS: Kind['aims'] = [
@@ -96,6 +108,13 @@ const network = (topology: Topology): boolean => topology.storage === 'network';
 const HICCUP: Kind = { weight: 2, aims: HOSTS, lasts: [1_000, 3_000], isHiccup: true };
 /** The time from the beginning of a hiccup to that of the next one, in a round of hiccups. */
 const HICCUP_EVERY_MS = 8_000;
+
+const lasting = (aim: Aim): Kind => ({
+  weight: 1,
+  aims: [[1, aim]],
+  lasts: [12_000, 60_000],
+  isLasting: true,
+});
 
 const KINDS: Record<FaultKind, Kind> = {
   'kill-postgres': { weight: 5, aims: PRIMARY_MOSTLY },
@@ -159,6 +178,19 @@ const KINDS: Record<FaultKind, Kind> = {
   'short-cut-pair': HICCUP,
   'short-pause-agent': HICCUP,
   'short-pause-host': HICCUP,
+  // These four hit all replicas. With `-cut`, their replication connections are also ended once.
+  'slow-replay': lasting('replica'),
+  'slow-replay-cut': lasting('replica'),
+  'pause-replay': lasting('replica'),
+  'pause-replay-cut': lasting('replica'),
+  'fill-primary': { ...lasting('primary'), needs: machines },
+  // The disks of all hosts but the primary's.
+  'fill-followers': { ...lasting('primary'), needs: machines },
+  'fill-all': { ...lasting('any'), needs: machines },
+  'fill-server': lasting('primary'),
+  // Like kill-agent and freeze-agent, but for longer than the lease.
+  'lose-agent': lasting('primary'),
+  'hang-agent': lasting('primary'),
   // The primary's machine loses its power, and then that of its successor. The first one returns.
   'second-failure': {
     weight: 0,
@@ -178,6 +210,10 @@ export interface Plan {
 export const FAULT_KINDS = Object.keys(KINDS) as FaultKind[];
 
 export const losesDisk = (kind: FaultKind): boolean => KINDS[kind].losesDisk === true;
+
+/** Whether the fault neither kills a server nor divides the hosts for long. */
+export const isGentle = (kind: FaultKind): boolean =>
+  KINDS[kind].isLasting === true || KINDS[kind].isHiccup === true || kind === 'switchover';
 
 /** Whether the plan has only hiccups, which do not overlap. */
 export const isCalm = ({ faults }: Plan): boolean =>
@@ -204,6 +240,7 @@ export function drawPlan(random: Prng, topology: Topology, longest: number): Pla
   if (theme < 0.1 && isPossible('second-failure', topology))
     return planOf(random, ['second-failure'], length);
   if (theme > 0.8) return drawHiccups(random, topology, longest);
+  if (theme > 0.6) return drawLasting(random, topology, longest);
   const count = random.weighted([
     [3, 1],
     [5, 2],
@@ -226,6 +263,19 @@ export function drawPlan(random: Prng, topology: Topology, longest: number): Pla
     };
   });
   return { length, faults: faults.sort((a, b) => a.at - b.at) };
+}
+
+/** One fault for the whole round, and in half of the rounds a second one that begins a little later. */
+function drawLasting(random: Prng, topology: Topology, length: number): Plan {
+  let kinds = FAULT_KINDS.filter((kind) => KINDS[kind].isLasting && isPossible(kind, topology));
+  const starts = random.chance(0.5) ? [0] : [0, Math.floor(length / 4)];
+  const faults = starts.map((at): Fault => {
+    const kind = random.pick(kinds);
+    kinds = kinds.filter((one) => one !== kind);
+    const aim = random.weighted(KINDS[kind].aims);
+    return { kind, at, lasts: length - at, aim, pick: [random.unit(), random.unit()] };
+  });
+  return { length, faults };
 }
 
 function drawHiccups(random: Prng, topology: Topology, length: number): Plan {
