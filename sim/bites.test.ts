@@ -192,6 +192,11 @@ describe('the simulation finds a violation: without', () => {
       ['two-writers'],
     ],
     [
+      'the watchdog, a primary whose agent hangs goes on beside its successor',
+      { topology: 'local-async', rules: { watchdog: false }, faults: ['unattended-primary'] },
+      ['two-writers'],
+    ],
+    [
       'naming the member and the term in an answer, a primary that was replaced goes on',
       {
         topology: 'local-async',

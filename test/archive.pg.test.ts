@@ -128,7 +128,7 @@ describe.each(onVersion(18))('the continuous archive of a PostgreSQL %i group', 
     sendSignal(pid!, 'SIGKILL');
     const again = await current((status) => status.pid !== null && status.pid !== pid);
     expect(archivers()).toEqual([again.pid]);
-    await cluster.killAgent(host!);
+    await cluster.killAgentAndWatchdogs(host!);
     await cluster.must('up');
     expect(await current((status) => status.pid !== null)).toMatchObject({
       host,
@@ -162,7 +162,7 @@ describe.each(onVersion(18))('the continuous archive of a PostgreSQL %i group', 
   test('moves to another host when its host is lost, and the old archiver exits', async () => {
     const { host, pid } = await archive();
     const old = identify(pid!)!;
-    await cluster.killAgent(host!);
+    await cluster.killAgentAndWatchdogs(host!);
     const after = await current((status) => status.host !== host && status.pid !== null);
     while (isAlive(old)) await sleep(20);
     expect(archivers()).toEqual([after.pid]);

@@ -92,7 +92,7 @@ describe('a quorum group with a schedule', () => {
       cluster,
       ({ running }) => running?.progress.includes('%') === true,
     );
-    await cluster.killAgent(archive!.host!);
+    await cluster.killAgentAndWatchdogs(archive!.host!);
     expect((await another(cluster)).archive!.host).not.toBe(archive!.host);
     await up(`full: ${RARELY}`);
     await until(cluster, ({ running, next }) => running === null && next!.at.includes('-02-29'));

@@ -132,7 +132,7 @@ describe.each(KINDS)('changes of primary with $what', ({ what, first, manifest }
     const counts = { ...before, failover: before.failover + 1 };
     await cluster.must('up');
     await cluster.waitHealthy({ members: 3 });
-    await cluster.killAgent(await leader());
+    await cluster.killAgentAndWatchdogs(await leader());
     await expect
       .poll(async () => (await live().catch(() => null))?.changes['main']?.counts, WAIT)
       .toEqual(counts);

@@ -169,7 +169,7 @@ describe('a group with a router', () => {
     const up = cluster.start(['up', 'manifest.yaml']);
     await expect.poll(() => ofSessions('*', 'relation'), WAIT).toBe('1');
     await up.stop('SIGKILL');
-    await cluster.killAgent(host);
+    await cluster.killAgentAndWatchdogs(host);
     await vi.waitFor(() => ofSessions('pg_cancel_backend(pid)', 'PgSleep'), WAIT);
     await cluster.must('agent', '--background');
     await ended;

@@ -108,7 +108,7 @@ describe.skipIf(reason !== null)(`health checks${reason ? ` (skipped: ${reason})
   test('of a router go on without its agent, while those of the member end', async () => {
     const { routers, members } = await cluster.group();
     const { host, healthUrl } = routers[0]!;
-    await cluster.killAgent(host);
+    await cluster.killAgentAndWatchdogs(host);
     expect(await statusAt(`${healthUrl}/health`)).toBe(200);
     expect(await statusAt(`${members.find((one) => one.host === host)!.healthUrl}/health`)).toBe(0);
     await cluster.must('up');

@@ -252,7 +252,7 @@ test('the ro endpoint uses the replica; the router survives its agent, and stops
     (await client.query('select pg_is_in_recovery() as replica')).rows[0].replica;
   expect(await isReplica(reader)).toBe(true);
   const [router] = (await cluster.group()).routers;
-  await cluster.killAgent(router!.host);
+  await cluster.killAgentAndWatchdogs(router!.host);
   await cluster.must('up');
   await cluster.waitHealthy({ members: 3 });
   expect((await cluster.group()).routers).toMatchObject([{ pid: router!.pid, error: null }]);

@@ -168,7 +168,7 @@ describe.skipIf(suite.skip)(`${suite.name}`, () => {
   });
 
   test('lists just after the archiving host is lost', async () => {
-    await cluster.killAgent((await cluster.group()).archive!.host!);
+    await cluster.killAgentAndWatchdogs((await cluster.group()).archive!.host!);
     expect(await cluster.must('undo', 'ls', '--table', 'stock')).toMatchObject({
       mistakes: [{ kind: 'update' }],
     });

@@ -212,7 +212,7 @@ test('a killed job leaves nothing', async () => {
 
 test('a killed agent leaves nothing, and the list needs no agent', async () => {
   const ended = await interrupted(async () => {
-    await cluster.killAgent('h1');
+    await cluster.killAgentAndWatchdogs('h1');
     expect(await listed('--table', 'lost')).toEqual([lost]);
     await cluster.must('up');
   });

@@ -169,7 +169,7 @@ export class BareGroup {
     const primary = serverOf('primary');
     const replica = serverOf('replica');
     const logger = placeIn('logger');
-    for (const host of Object.keys(document.spec.hosts)) await cluster.killAgent(host);
+    for (const host of Object.keys(document.spec.hosts)) await cluster.killAgentAndWatchdogs(host);
     await primary.ask('1');
     return new BareGroup({
       primary,

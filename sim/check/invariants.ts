@@ -164,7 +164,7 @@ export class Invariants {
 
   /**
    * Verifies that no other server accepts writes. On local storage, some servers are exempt,
-   * because nobody can stop them: those whose agent is dead or frozen, and those that are
+   * because nobody can stop them: those whose old agent is dead or frozen, and those that are
    * configured to run without a majority. They are harmless, because they cannot acknowledge
    * anything. A server that somebody has promoted by hand is exempt, too. On a network volume, a
    * server is exempt only when its connection to the image has ended, not while it is interrupted.
@@ -184,7 +184,9 @@ export class Invariants {
     const { storage, withoutMajority } = this.#world.spec;
     if (this.#strays(server)) return true;
     if (storage === 'shared') return isRevoked(server);
-    return withoutMajority === 'run' || !this.#world.attended(server.host) || server.process.frozen;
+    const isUnguarded =
+      this.#world.startedOld.has(server.host) && !this.#world.attended(server.host);
+    return withoutMajority === 'run' || isUnguarded || server.process.frozen;
   }
 
   /**

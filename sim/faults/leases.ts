@@ -2,7 +2,7 @@
 import { setElectionTimeout } from '../people/tuner.ts';
 import type { World } from '../world/world.ts';
 import type { Fault } from './fault.ts';
-import { later } from './hosts.ts';
+import { freezeAgent, later } from './hosts.ts';
 import { isolate } from './network.ts';
 
 const primaryHost = (world: World): string | undefined =>
@@ -19,6 +19,14 @@ export const LEASE_FAULTS: Record<string, Fault> = {
     lagging.set(host, ms + 500);
     later(world, 1_000, () => isolate(world, host, ms - 1_000));
     later(world, ms + 3_000, () => lagging.delete(host));
+  },
+  // The primary is isolated, and its agent can't suspend it.
+  'unattended-primary': (world, random) => {
+    const host = primaryHost(world);
+    if (host === undefined) return;
+    const ms = random.int(8_000, 45_000);
+    freezeAgent(world, random, host, ms);
+    isolate(world, host, ms);
   },
   // The primary is isolated with a long lease, and then the timeout is lowered.
   'lowered-timeout': (world) => {

@@ -326,6 +326,7 @@ export class ModelAgent {
       let next = Infinity;
       for (const [name, runner] of this.runners) {
         const left = this.#leases.of(this.world.group, name).leftIn(runner.member.orders.term);
+        if (runner instanceof MemberRunner) runner.member.guard.renew();
         if (left > 0 !== leased.has(runner)) runner.look();
         if (left <= 0) leased.delete(runner);
         else leased.add(runner);

@@ -13,6 +13,7 @@ import { ModelPostgres } from './postgres.ts';
 import type { Server } from './server.ts';
 import { ModelSql } from './sql.ts';
 import { folderAt, newData } from './storage.ts';
+import { startWatchdog, watchdogsOf } from './watchdog.ts';
 
 const FENCE_POLL_MS = 100;
 
@@ -23,6 +24,8 @@ type Effects =
   | 'suspendPostgres'
   | 'continuePostgres'
   | 'killPostgres'
+  | 'startWatchdog'
+  | 'findWatchdogs'
   | 'activityOf'
   | 'blockedChildOf'
   | 'serverChildren'
@@ -56,9 +59,13 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
   });
 
   /** Waits until a server that was just started has bound its port. */
-  const started = async (server: Server): Promise<WatchedProcess> => {
+  const started = async (
+    server: Server,
+    onLaunch?: (one: WatchedProcess) => void,
+  ): Promise<WatchedProcess> => {
     world.trace(() => `${server.member}'s process ${server.pid} is started`);
     const watched = watch(server, 0);
+    onLaunch?.(watched);
     while (server.alive && server.phase === 'booting') await agent.pause(5, 5);
     if (server.alive) return watched;
     throw new PgorbitError('postgres-failed', `the server of ${server.member} exited immediately`);
@@ -69,7 +76,7 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
       throw new PgorbitError('port-in-use', `the port of ${member} is in use`);
   };
 
-  const running = ({ id }: WatchedProcess): Server | undefined =>
+  const running = ({ id }: Pick<WatchedProcess, 'id'>): Server | undefined =>
     disks.servers.find(({ pid }) => pid === id.pid);
 
   const stop = async (
@@ -92,13 +99,16 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
       const server = disks.serverIn(disks.folderOf(dataDir));
       return server instanceof ModelPostgres && server.pid === pid ? watch(server, 50) : null;
     },
-    async startPostgres({ dataDir, port, socketDir, cgroup }) {
+    async startPostgres({ dataDir, port, socketDir, cgroup, onLaunch }) {
       await pause(20);
       const folder = folderAt(disks, dirname(dataDir));
       mayStart(folder);
       if (rules.cgroup && !disks.cgroups.has(cgroup?.path ?? ''))
         throw new PgorbitError('postgres-failed', 'the cgroup does not exist any more');
-      return started(new ModelPostgres(world, { folder, port, home: dirname(socketDir) }));
+      return started(
+        new ModelPostgres(world, { folder, port, home: dirname(socketDir) }),
+        onLaunch,
+      );
     },
     stopPostgres: (postmaster, mode, ms, signal) => stop(running(postmaster), mode, ms, signal),
     suspendPostgres(postmaster) {
@@ -116,6 +126,8 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
     killPostgres(postmaster) {
       if (rules.killsHung) running(postmaster)?.kill();
     },
+    startWatchdog: (id, options) => startWatchdog(agent, running({ id }), options),
+    findWatchdogs: (id) => watchdogsOf(running({ id })),
     /** The process that flushes a server's WAL has the negative of the postmaster's ID. */
     activityOf(pid) {
       const server = disks.servers.find((one) => one.pid === Math.abs(pid));

@@ -11,6 +11,7 @@ export interface Rules {
   markAgain: boolean;
   compareAndSet: boolean;
   lease: boolean;
+  watchdog: boolean;
   grantNames: boolean;
   promiseFirst: boolean;
   promiseCuts: boolean;
@@ -46,6 +47,8 @@ export const ALL_RULES: Rules = {
   compareAndSet: true,
   /** An agent notices that its lease has expired. */
   lease: true,
+  /** A watchdog suspends a primary whose agent is dead or frozen. */
+  watchdog: true,
   /** An answer renews the lease only of the member and the term that it names. */
   grantNames: true,
   /** A promise is stored and the upstream disconnected before the WAL position is read. */

@@ -75,6 +75,8 @@ export class World {
   readonly disksMendedAt = new Map<string, number>();
   /** Hosts whose next agent behaves like one of release 0.2.0. */
   readonly old: Set<string>;
+  /** The same at the start of the run. Their servers may have no watchdog. */
+  readonly startedOld: ReadonlySet<string>;
   /** Hosts without power, and hosts with slow disks. */
   readonly off = new Set<string>();
   readonly slow = new Set<string>();
@@ -97,6 +99,7 @@ export class World {
     this.hosts = hosts;
     const releases = new Prng(options.seed, 'releases');
     this.old = new Set(options.mixed ? hosts.filter(() => releases.chance(0.6)) : []);
+    this.startedOld = new Set(this.old);
     this.voters = voters;
     this.memberHosts = memberHosts;
     this.storage = storageHost && new StorageMachine(this, storageHost);

@@ -23,6 +23,7 @@ import type { CallName, Calls } from '../common/api/calls.ts';
 import { checkRequest } from './rpc/check-request.ts';
 import { Seal } from '../common/identity/seal.ts';
 import { answerReport } from './leading/answer.ts';
+import { hasOneHost } from './host/lease.ts';
 import { HostMembers } from './host/members.ts';
 import { carryOutRequest } from './api/member-request.ts';
 import { Primaries } from './live/primaries.ts';
@@ -287,7 +288,8 @@ export class Agent {
           () => false,
         ),
       acknowledgedMsAgo: () => this.#reporter.acknowledgedMsAgo(),
-      excused: () => this.#isTakingOver(),
+      excused: () =>
+        this.#isTakingOver() || (hasOneHost(view) && now() - this.#began < TAKE_OVER_MS),
       superseded: () => this.#gate.superseded(),
       placed: () => this.#addresses.placed(),
     });
@@ -363,6 +365,7 @@ export class Agent {
           records: [...view.groups.values()].map(({ record }) => record),
           status: this.#bulletin.newest,
           suspended: this.members.suspended,
+          guarded: this.members.guarded,
           informed: this.#leader !== null && view.obstacle() === null,
           socketDirOf: (group, member) => this.members.socketDirOf(group, member),
         }),

@@ -65,6 +65,8 @@ const group = object({
   restores: optional(number),
   /** Present while writes are paused for a major upgrade or its rollback. */
   isUpgrading: flag,
+  /** The primary's postmaster, if it runs on this host and a watchdog may suspend it. */
+  guardedPid: optional(number),
   members: list(member),
 });
 export type GroupTopology = TypeOf<typeof group>;

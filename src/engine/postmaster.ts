@@ -33,6 +33,8 @@ export interface StartOptions extends Plan {
   cgroup: Cgroup | null;
   /** Passed on the command line, so that they override all configuration files. */
   settings?: Record<string, string>;
+  /** Called as soon as the process exists. */
+  onLaunch?: (postmaster: Postmaster) => void;
 }
 
 export type Postmaster = WatchedProcess;
@@ -56,6 +58,7 @@ export async function startPostgres(options: StartOptions): Promise<Postmaster> 
   try {
     const before = (await log.stat()).size;
     const postmaster = await run(options, log.fd);
+    options.onLaunch?.(postmaster);
     protectFromOom(postmaster.id.pid);
     try {
       const state = await Promise.race([

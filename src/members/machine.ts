@@ -19,6 +19,7 @@ import {
   stopPostgres,
   suspendPostgres,
 } from '../engine/postmaster.ts';
+import { findWatchdogs, startWatchdog } from '../engine/watchdog.ts';
 import type { SqlTarget } from '../engine/sql.ts';
 import type { Abandoned } from '../model/restore.ts';
 import type { Account } from '../system/account.ts';
@@ -210,6 +211,8 @@ export const MACHINE = {
   suspendPostgres,
   continuePostgres,
   killPostgres,
+  startWatchdog,
+  findWatchdogs,
   activityOf,
   blockedChildOf,
   serverChildren,

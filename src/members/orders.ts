@@ -75,6 +75,8 @@ export interface Orders {
   replicas?: Endpoint[];
   /** Omitted if the lease is needed whatever the record says. */
   rivals?: Rivals;
+  /** Present if the cluster has no other host and no second site, so only this agent can promote. */
+  isOnlyHost?: true;
   /** Omitted if connections are not encrypted. */
   tls?: MemberTls;
   /** Present if the server enforces rules that routers or coordinators apply, too. */

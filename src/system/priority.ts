@@ -44,6 +44,13 @@ export function putBehind({ pid }: ChildProcess): void {
   if (precedence === 'children-lowered' && pid !== undefined) setThreads(pid, CHILD_NICE);
 }
 
+/** Like putBehind(), for a child that has to be as punctual as the agent. */
+export function putAhead({ pid }: ChildProcess): void {
+  if (precedence !== 'raised' || pid === undefined) return;
+  setThreads(pid, AGENT_NICE);
+  hurrySession(pid);
+}
+
 /** Like fork(), for a child that must not share the priority of an agent. */
 export function forkBehind(program: string, args: string[], options: ForkOptions): ChildProcess {
   const child = fork(program, args, { ...options, detached: precedence !== null });

@@ -159,3 +159,20 @@ it('returns the outcome of a member operation that a client requests', async () 
     code: 'agent-unreachable',
   });
 });
+
+it('pauses the writes to a suspended primary while no agent answers', async () => {
+  const server = spawn('sleep', ['600']);
+  try {
+    now = { ...now, groups: [{ ...group('dn1', 'a1'), guardedPid: server.pid! }, now.groups[1]!] };
+    const follower = follow();
+    const writes = (): unknown => follower.topology?.groups.map((one) => one.writes);
+    await expect.poll(writes).toEqual(['open', 'open']);
+    await feed.close();
+    server.kill('SIGSTOP');
+    await expect.poll(writes).toEqual(['paused', 'open']);
+    feed = await open();
+    await expect.poll(writes).toEqual(['open', 'open']);
+  } finally {
+    server.kill('SIGKILL');
+  }
+});

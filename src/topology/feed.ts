@@ -105,7 +105,8 @@ export class TopologyFeed {
       request += text;
       if (request.length > REQUEST_AT_MOST) client.destroy();
       if (!text.endsWith('\n')) return;
-      void this.#answer(client, request, gone.signal);
+      if (request.trim() === '') client.write(lineOf({ kind: 'topology', topology: this.#sent! }));
+      else void this.#answer(client, request, gone.signal);
       request = '';
     });
     client.write(lineOf({ kind: 'topology', topology: this.#sent! }));

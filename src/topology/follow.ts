@@ -2,10 +2,11 @@
  * The client of the topology feed, on which this host's agent publishes primaries and replicas. The
  * last topology is kept in memory, so readers never wait for the agent, even while it is down.
  */
-import { connect } from 'node:net';
+import { connect, type Socket } from 'node:net';
+import { activityOf } from '../system/activity.ts';
 import { PgorbitError } from '../system/errors.ts';
-import { sleep, type Lifecycle } from '../system/lifecycle.ts';
-import type { Topology } from './topology.ts';
+import { Bell, sleep, type Lifecycle } from '../system/lifecycle.ts';
+import type { GroupTopology, Topology } from './topology.ts';
 import { decodeText } from '../contract/format.ts';
 import { TOPOLOGY_LINE } from '../contract/topology.ts';
 
@@ -13,6 +14,10 @@ import { TOPOLOGY_LINE } from '../contract/topology.ts';
 const RETRY_MS = 50;
 /** The pause after an invalid line. It is longer, because each attempt reports an error. */
 const REFUSED_MS = 5_000;
+/** The interval between two looks at a primary that has a watchdog. */
+const GUARDED_MS = 500;
+/** How long the agent may take to repeat the topology. */
+const ANSWER_MS = 250;
 /** The maximum length of a line, in characters. Real topologies are far shorter. */
 const LINE_AT_MOST = 16 * 1024 * 1024;
 
@@ -32,6 +37,10 @@ export class TopologyFollower {
   /** False while there is no connection to the agent. `topology` may be out of date then. */
   connected = false;
   readonly #options: TopologyFollowerOptions;
+  readonly #news = new Bell();
+  #socket: Socket | null = null;
+  /** Whether the agent has been asked for the topology, and has not sent it yet. */
+  #isAsking = false;
 
   constructor(options: TopologyFollowerOptions) {
     this.#options = options;
@@ -47,6 +56,33 @@ export class TopologyFollower {
         throw error;
       }
     });
+    life.every(
+      GUARDED_MS,
+      'looking at the primary',
+      () => this.#lookAtGuarded(life.signal),
+      this.#news,
+    );
+  }
+
+  /**
+   * Pauses the writes to a primary that is suspended or gone, if the agent is dead or hangs and so
+   * can't say that itself. The agent's next topology ends the pause.
+   * @returns whether there is such a primary to look at
+   */
+  async #lookAtGuarded(signal: AbortSignal): Promise<boolean> {
+    if (this.topology?.groups.some(isGuarded) !== true) return false;
+    if (!this.topology.groups.some(isHalted)) return true;
+    if (this.connected) {
+      if (!this.#isAsking) this.#socket?.write('\n');
+      this.#isAsking = true;
+      await sleep(ANSWER_MS, signal);
+      if (!this.#isAsking || signal.aborted) return true;
+    }
+    const groups = this.topology.groups.map((group): GroupTopology =>
+      isHalted(group) ? { ...group, writes: 'paused' } : group,
+    );
+    this.#changed({ topology: { ...this.topology, informed: false, groups } });
+    return true;
   }
 
   /** @throws `internal` if a line can't be used, and the errors of `onChange` */
@@ -64,6 +100,7 @@ export class TopologyFollower {
   #read(signal: AbortSignal): Promise<unknown> {
     return new Promise((resolve) => {
       const socket = connect(this.#options.path);
+      this.#socket = socket;
       const stop = (): void => void socket.destroy();
       let failure: unknown = null;
       let rest = '';
@@ -90,6 +127,8 @@ export class TopologyFollower {
 
   #take(text: string): void {
     const line = decodeText(TOPOLOGY_LINE, text, "a line of the agent's topology feed");
+    if (line.kind === 'topology') this.#isAsking = false;
+    this.#news.ring();
     if (line.kind === 'topology') this.#changed({ connected: true, topology: line.topology });
     else if (line.kind === 'group' && this.topology !== null) {
       const { group } = line;
@@ -103,6 +142,12 @@ export class TopologyFollower {
     this.#options.onChange(this);
   }
 }
+
+const isGuarded = ({ writes, guardedPid }: GroupTopology): boolean =>
+  writes === 'open' && guardedPid !== undefined;
+
+const isHalted = (group: GroupTopology): boolean =>
+  isGuarded(group) && (activityOf(group.guardedPid!)?.state ?? 'stopped') === 'stopped';
 
 const malformed = (why: string): PgorbitError =>
   new PgorbitError('internal', `the agent's topology feed can't be followed: ${why}`, {

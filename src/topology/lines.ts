@@ -1,7 +1,7 @@
 /**
  * The topology feed of an agent: JSON documents on a Unix socket, one per line. The first line is
  * the whole topology, and each further one replaces all of it or one group. Clients send nothing,
- * except for a request (member-operation.ts).
+ * except for a request (member-operation.ts), and an empty line, which asks for the whole topology.
  *
  *   ← { "version": 1, "at": 1765000000000, "kind": "topology", "topology": { … } }
  *   ← { "version": 1, "at": 1765000000123, "kind": "group", "group": { … } }

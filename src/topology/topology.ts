@@ -18,6 +18,8 @@ export interface TopologyInput {
   informed: boolean;
   /** The groups whose primary is suspended on this host. */
   suspended?: readonly string[];
+  /** By group: the process ID of the postmaster on this host that has a watchdog. */
+  guarded?: Readonly<Record<string, number>>;
   /** The folder of the member's Unix socket on this host, or null. */
   socketDirOf: (group: string, member: string) => string | null;
 }
@@ -32,7 +34,7 @@ export function topologyOf(input: TopologyInput): Topology {
 }
 
 function groupOf(
-  { status, document, socketDirOf, suspended = [] }: TopologyInput,
+  { status, document, socketDirOf, suspended = [], guarded = {} }: TopologyInput,
   record: GroupRecord,
   stopped: boolean,
 ): GroupTopology {
@@ -63,6 +65,7 @@ function groupOf(
     next: newer === null ? nextOf(record) : null,
     ...(restores !== undefined && { restores }),
     ...(isUpgrading && { isUpgrading }),
+    ...(Object.hasOwn(guarded, record.group) && { guardedPid: guarded[record.group]! }),
     members: Object.values(record.members).map((member) => {
       const { name, role, host, address, port, goal } = member;
       const { state, lsn, lagBytes, lagMs } = seen.find((one) => one.name === name) ?? UNKNOWN;

@@ -10,7 +10,15 @@ import { readIdentity } from '../../src/common/identity/files.ts';
 import { runningAgent } from '../../src/common/process/pid-file.ts';
 import { reservePort } from '../../src/common/checks/ports.ts';
 import { RpcClient } from '../../src/common/rpc/client.ts';
-import { identify, isAlive, sendSignal, type ProcessId } from '../../src/system/proc.ts';
+import { watchedIn } from '../../src/engine/watchdog.ts';
+import {
+  childrenOf,
+  commandOf,
+  identify,
+  isAlive,
+  sendSignal,
+  type ProcessId,
+} from '../../src/system/proc.ts';
 import { adminDir, agentDir } from '../../src/system/home.ts';
 import { sleep } from '../../src/system/lifecycle.ts';
 import type { OrbitEvent } from '../../src/system/event.ts';
@@ -267,7 +275,7 @@ export class TestCluster {
     return { id, host };
   }
 
-  /** Kills the agent of a host, which does not come back by itself. Its members continue to run. */
+  /** Kills the agent of a host, which does not come back. A primary runs on until its lease ends. */
   async killAgent(host: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     const dir = agentDir(this.home, this.#name, host);
     const agent = await runningAgent(dir);
@@ -275,6 +283,14 @@ export class TestCluster {
     if (signal !== 'SIGKILL') return void sendSignal(agent.pid, signal);
     await loseAgent(dir);
     await gone(agent);
+  }
+
+  /** Kills the agent and its watchdogs, so that no failover follows, however long it stays away. */
+  async killAgentAndWatchdogs(host: string): Promise<void> {
+    const agent = await runningAgent(agentDir(this.home, this.#name, host));
+    const watchdogs = childrenOf(agent?.pid ?? -1).filter((pid) => watchedIn(commandOf(pid)));
+    await this.killAgent(host);
+    for (const pid of watchdogs) sendSignal(pid, 'SIGKILL');
   }
 
   /**

@@ -20,6 +20,10 @@ function leasedGroup({ cluster }: View, group: string): GroupSpec | undefined {
   return spec !== undefined && traitsOf(spec).needsLease ? spec : undefined;
 }
 
+/** Whether no other agent exists that could promote a member, in this cluster or on another site. */
+export const hasOneHost = ({ cluster, site }: Pick<ClusterView, 'cluster' | 'site'>): boolean =>
+  site === null && Object.keys(cluster?.document.spec.hosts ?? {}).length === 1;
+
 /** The grants for a report that the leading agent has accepted. `view` is at least as new as that. */
 export const grantsFor = (view: View, reports: readonly MemberReport[]): LeaseGrant[] =>
   reports.flatMap((report) => {
@@ -37,8 +41,8 @@ export interface LeaseOptions {
   /** Resolves with true once `view` has all that was committed before the call. */
   catchUp: () => Promise<boolean>;
   /**
-   * True while a primary may run on before this agent has its first lease. An agent that has not seen
-   * its predecessor alive has no such excuse: that one's lease may have ended long ago.
+   * True while a primary that needs no watchdog may run on before this agent has its first lease.
+   * The documents that say so must not be outdated.
    */
   excused?: () => boolean;
 }

@@ -5,7 +5,7 @@
 import type { DetachedStandby, StatusDocument } from '../../model/api.ts';
 import { detachingError, mustBeFree, secretsAfter } from './detaching.ts';
 import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
-import { Leases } from './lease.ts';
+import { hasOneHost, Leases } from './lease.ts';
 import { rivalsOf } from '../../decide/group/lease.ts';
 import { FRESH_MS } from '../../decide/group/context.ts';
 import type { HostVolumes } from './volumes.ts';
@@ -63,7 +63,7 @@ export interface HostMembersOptions extends HostOptions {
   clientOf: (host: string) => RpcClient;
   /** Called when a member's report has changed. */
   onReport: () => void;
-  /** Called when a primary has been suspended, and when that is over. */
+  /** Called when `suspended` or `guarded` has changed. */
   onSuspended: () => void;
   /** Milliseconds since this agent sent the newest report that a leading agent acknowledged. */
   acknowledgedMsAgo: () => number;
@@ -121,6 +121,8 @@ export class HostMembers {
   readonly leases: Leases;
   /** The groups whose primary is suspended on this host. */
   suspended: string[] = [];
+  /** By group: the process ID of the postmaster here that has a watchdog. */
+  guarded: Record<string, number> = {};
   readonly #engines: HostEngines;
   #updating: Promise<void> = Promise.resolve();
   #stopped = false;
@@ -166,11 +168,19 @@ export class HostMembers {
   }
 
   #reported(): void {
+    this.#options.onReport();
+    this.#tellRouters();
+  }
+
+  #tellRouters(): void {
     const suspended = [...this.#running.values()].flatMap(({ postgres, place }) =>
       postgres?.suspension.isOn === true ? place.group : [],
     );
-    this.#options.onReport();
-    if (same(suspended, this.suspended)) return;
+    const guarded: Record<string, number> = {};
+    for (const { postgres, place } of this.#running.values())
+      if (postgres?.guard.pid != null) guarded[place.group] = postgres.guard.pid;
+    if (same(suspended, this.suspended) && same(guarded, this.guarded)) return;
+    this.guarded = guarded;
     this.suspended = suspended;
     this.#options.onSuspended();
   }
@@ -268,10 +278,12 @@ export class HostMembers {
       const leftHere = environment?.lease.leftIn(orders?.term ?? 0) ?? 0;
       const leased = leftHere > 0;
       if (leased) left = Math.min(left, leftHere);
+      running.postgres?.guard.renew();
       if (leased === running.leased) continue;
       running.leased = leased;
       running.runner.look();
     }
+    this.#tellRouters();
     return left;
   }
 
@@ -354,6 +366,7 @@ export class HostMembers {
       ]),
       replicas: otherReplicas(record, member.name),
       ...(this.#options.view.site === null && { rivals: rivalsOf(record, member.name) }),
+      ...(hasOneHost(this.#options.view) && { isOnlyHost: true }),
       tls: this.#tlsOf(group, spec.hosts[member.host]?.address ?? '', engine.major, routed),
       ...(routed && { routed }),
     };

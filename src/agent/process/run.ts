@@ -40,6 +40,10 @@ const POLL_MS = 100;
 const HURRY_MS = 3_000;
 /** How long the last processes of a predecessor usually need to exit. */
 const LINGER_MS = 3_000;
+/** How long an agent that gives up may take to exit. The next one should find the lease unexpired. */
+const GIVE_UP_MS = 1_000;
+/** How long an agent may take to exit on SIGTERM. systemd sends it no SIGKILL. */
+const EXIT_MS = 10_000;
 
 export interface RunOptions {
   home: string;
@@ -67,6 +71,12 @@ export async function runAgent(options: RunOptions): Promise<number> {
     request.abort();
     end(ending);
   };
+  void ended.then(({ stopMembers, leave, asked }) => {
+    if (stopMembers || leave || asked) return;
+    // process.exit() would wait for the log, and for threads that a disk blocks.
+    const kill = (): boolean => process.kill(process.pid, 'SIGKILL');
+    setTimeout(kill, request.signal.aborted ? EXIT_MS : GIVE_UP_MS).unref();
+  });
   process.on(HALT_SIGNAL, () => endOnRequest({ stopMembers: true, leave: false, asked: false }));
   const priority = takePrecedence();
   const build = installedBuild();
@@ -90,7 +100,7 @@ export async function runAgent(options: RunOptions): Promise<number> {
   const relax = replace === true ? hurry(await agentsHere(home, config)) : () => undefined;
   // Do not leave other processes with a raised priority if this agent fails to start.
   process.once('exit', relax);
-  const predecessor = replace === true ? await takeOver(dir, host, identity) : null;
+  const predecessor = replace === true ? await takeOver(home, dir, host, identity) : null;
   const dead = predecessor === null ? await deadAgent(dir) : null;
   const claim = await claimAgentDir(dir, build);
   await enterHost(dir);

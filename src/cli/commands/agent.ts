@@ -113,7 +113,11 @@ async function run(
   context.watchdog.release();
   // The health check runs often, and should not load the whole agent.
   const { runAgent } = await import('../../agent/process/run.ts');
-  await runAgent({ home, cluster, host, log: createLog({ fields: { host }, background: true }) });
+  const log = createLog({ fields: { host }, background: true });
+  if ((await runAgent({ home, cluster, host, log })) === 1)
+    throw new PgorbitError('agent-failed', `the agent of ${host} could not go on`, {
+      hint: 'remove the cause that its last lines name, and start it again',
+    });
 }
 
 function installService(command: Command): void {

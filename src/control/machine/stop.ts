@@ -7,6 +7,7 @@ import { routersDir } from '../../members/router/runner.ts';
 import { archivesDir } from '../../members/archiver/runner.ts';
 import { adoptArchiver, stopArchiver } from '../../backup/archive/process.ts';
 import { adoptPostgres, killPostgres, stopPostgres } from '../../engine/postmaster.ts';
+import { findWatchdogs } from '../../engine/watchdog.ts';
 import { activityOf } from '../../system/activity.ts';
 import { errnoOf, hasCode, PgorbitError } from '../../system/errors.ts';
 import { adoptLogger, stopLogger } from '../../members/logger/process.ts';
@@ -270,6 +271,8 @@ async function stopStrays(
     control.progress.note(
       `stopping the PostgreSQL in ${dataDir} (process ${postmaster.id.pid}), which has no agent`,
     );
+    // A watchdog would suspend the server in the middle of its shutdown.
+    for (const watchdog of findWatchdogs(postmaster.id)) watchdog.dismiss();
     // A primary that is suspended may have been replaced, and must not run again.
     if (activityOf(postmaster.id.pid)?.state === 'stopped') killPostgres(postmaster);
     const stopped = await stopPostgres(postmaster, 'fast', deadline.leftMs, control.signal);

@@ -15,6 +15,7 @@ export type Writer = Basics & {
   folder: MemberFolder;
   observation: Observation | null;
   doing: string | null;
+  guard: { readonly runsOnFormerLease: boolean };
 };
 
 /** A primary that has been suspended for this long is ended, so that its clients look elsewhere. */
@@ -35,6 +36,13 @@ export function needsLease({ environment, observation, orders, place }: Writer):
   return !environment.current() && observation?.slots.some((one) => one !== ARCHIVE_SLOT) === true;
 }
 
+/** Whether another member could be promoted while this member's agent is down. */
+export function needsWatchdog(member: Writer): boolean {
+  const { goal, leaves, rivals, isOnlyHost } = member.orders;
+  if (goal.kind === 'create' || leaves === true || isOnlyHost === true) return false;
+  return rivals?.exist !== false && needsLease(member);
+}
+
 /**
  * Whether the member may accept writes, because no other member can have been promoted, on this
  * site or on the other one.
@@ -47,12 +55,16 @@ export function mayWrite(member: Writer): boolean {
 }
 
 /**
- * Whether a running server may continue to accept writes. Unlike mayWrite(), this allows an agent
- * that has just replaced another one a moment to reach the leading agent.
+ * Whether a running server may continue to accept writes. Unlike mayWrite(), this allows a new
+ * agent time to reach the leading agent: the rest of its predecessor's lease, or a few seconds if
+ * nobody else can be promoted.
  */
 export function mayKeepWriting(member: Writer): boolean {
   const { lease, superseded } = member.environment;
-  return mayWrite(member) || (lease.isAwaited() && !superseded());
+  if (mayWrite(member)) return true;
+  return (
+    !superseded() && (needsWatchdog(member) ? member.guard.runsOnFormerLease : lease.isAwaited())
+  );
 }
 
 /** Whether the server accepts writes, or can begin to do so without its agent. */

@@ -19,6 +19,7 @@ import { Observer } from './observer.ts';
 import { OwnAccounts } from './own-accounts.ts';
 import { ServerProcess } from './server-process.ts';
 import { StepMemory } from './step-memory.ts';
+import { Guard } from './guard.ts';
 import { Suspension } from './suspension.ts';
 
 export class Member extends MemberBase<MemberEnvironment> {
@@ -31,7 +32,8 @@ export class Member extends MemberBase<MemberEnvironment> {
   readonly accounts: OwnAccounts;
   readonly memory: StepMemory;
   readonly copies = new Copies(this);
-  readonly suspension = new Suspension(this);
+  readonly guard: Guard = new Guard(this, () => this.suspension.look({ byWatchdog: true }));
+  readonly suspension: Suspension = new Suspension(this);
   /** The server, as the member's storage sees it. */
   readonly asUser: User = {
     runs: () => this.server.postmaster !== null,

@@ -1,7 +1,7 @@
 /**
  * Suspends a server that accepts writes without the lease, and later lets it go on or ends it. The
  * member's loop may be waiting for that server or for a disk, so this has a timer of its own and
- * opens no file.
+ * opens no file. If the agent itself can't act, the server's watchdog does (guard.ts).
  */
 import type { Postmaster } from '../../engine/postmaster.ts';
 import { traitsOf } from '../../model/storage.ts';
@@ -16,9 +16,11 @@ import {
   type Writer,
 } from './may-write.ts';
 import type { MemberBase } from '../base.ts';
+import type { Guard } from './guard.ts';
 import type { Observer } from './observer.ts';
 
-type Parts = Writer & Pick<MemberBase, 'tell'> & { observer: Observer; now(): number };
+type Parts = Writer &
+  Pick<MemberBase, 'tell'> & { guard: Guard; observer: Observer; now(): number };
 
 /** The interval between two looks while the server waits for a lease. */
 const WAITING_MS = 50;
@@ -53,13 +55,17 @@ export class Suspension {
   }
 
   /** To be called whenever the server, its orders or its lease have changed. */
-  look(): void {
+  look({ byWatchdog = false } = {}): void {
     const member = this.#member;
     const { postmaster } = member.server;
     this.stop();
-    if (postmaster === null) return;
-    if (!this.isOn) this.#suspendIfDue(postmaster);
+    if (postmaster === null) return void member.guard.update();
+    member.guard.adopt(postmaster);
+    if (!this.isOn) this.#suspendIfDue(postmaster, byWatchdog);
     if (this.isOn) this.#decide(this.#suspended!);
+    // SIGCONT also discards a SIGSTOP that has not taken effect yet.
+    if (member.guard.update() && !this.isOn && mayWrite(member))
+      member.environment.machine.continuePostgres(postmaster);
     if (this.isOn ? !this.hasEnded : writes(member) && !mayWrite(member))
       this.#cancel = member.environment.machine.clock.after(WAITING_MS, () => this.look());
   }
@@ -84,23 +90,23 @@ export class Suspension {
     });
   }
 
-  #suspendIfDue(postmaster: Postmaster): void {
+  #suspendIfDue(postmaster: Postmaster, byWatchdog: boolean): void {
     const member = this.#member;
     const { environment, place } = member;
     const { machine } = environment;
     // The postmaster is suspended first and continued last, so it shows what an earlier agent began.
     const wasSuspended =
-      this.#known !== postmaster &&
+      (this.#known !== postmaster || member.guard.hasInherited) &&
       traitsOf(place).needsLease &&
       (writes(member) || ['promote', 'promise'].includes(member.orders.goal.kind)) &&
       machine.activityOf(postmaster.id.pid)?.state === 'stopped';
     this.#known = postmaster;
     this.#suspended = null;
-    if (!wasSuspended && !mustPause(member)) return;
+    if (!wasSuspended && !byWatchdog && !mustPause(member)) return;
     machine.suspendPostgres(postmaster);
     this.#suspended = { postmaster, since: member.now(), isEnded: false };
     environment.progressed();
-    if (!wasSuspended && !environment.superseded())
+    if ((!wasSuspended || member.guard.hasInherited) && !environment.superseded())
       member.tell({
         level: 'warning',
         kind: 'primary-suspended',
@@ -129,6 +135,7 @@ export class Suspension {
         machine.suspendPostgres(postmaster);
       return;
     }
+    member.guard.reset();
     machine.continuePostgres(postmaster);
     this.#suspended = null;
     member.observer.problems.started();

@@ -113,6 +113,7 @@ export async function startServer(
       account: environment.account,
       cgroup,
       settings: refused?.settings ?? {},
+      ...(as === 'primary' && { onLaunch: (one) => member.guard.launched(one) }),
     });
   } catch (error) {
     server.noteFailedStart();

@@ -55,7 +55,11 @@ export async function stopServer(
       if (!isStopped && (await machine.stopPostgres(postmaster, how, KILL_AFTER_MS))) return true;
       machine.killPostgres(postmaster);
     }
-    return machine.stopPostgres(postmaster, how, ms, signal);
+    const stopped = machine.stopPostgres(postmaster, how, ms, signal);
+    // A postmaster that hangs ends no session.
+    if (how === 'fast' && machine.activityOf(postmaster.id.pid)?.state !== 'stopped')
+      member.guard.close();
+    return stopped;
   };
   if (mode === 'fast') await awaitClients(member, () => within(0, 'smart'), signal);
   await member.connections.close();

@@ -69,6 +69,7 @@ export async function takeOverElected(
     );
   }
   member.nowDoing(PROMOTING);
+  member.guard.update();
   await promote(member, signal);
   member.tell({
     level: 'info',

@@ -1,0 +1,63 @@
+/**
+ * Gives watchdogs to the primaries of an agent whose release has none, before that agent is
+ * replaced. They can then run on until the new agent has a lease, and are guarded if it never gets one.
+ */
+import type { Calls } from '../../common/api/calls.ts';
+import { placeIn } from '../../common/storage.ts';
+import { FRESH_MS, leaseMs, leaseOverMs } from '../../decide/group/context.ts';
+import { postgresProcessesIn } from '../../engine/fence.ts';
+import { findWatchdogs, startWatchdog } from '../../engine/watchdog.ts';
+import { KILL_AFTER_MS } from '../../members/postgres/guard.ts';
+import type { GroupSpec } from '../../model/spec.ts';
+import { traitsOf } from '../../model/storage.ts';
+import { activityOf } from '../../system/activity.ts';
+import { commandOf, parentOf, type ProcessId } from '../../system/proc.ts';
+
+/** The time that a watchdog gets to suspend a server. */
+const MARGIN_MS = 150;
+
+/**
+ * How long a primary may run on whose agent has a status, and so was heard within FRESH_MS. With
+ * `commit: quorum` that age need not be assumed: no commit is acknowledged after the voters' promises.
+ */
+function graceMs(spec: GroupSpec): number {
+  const lease = leaseMs(spec, spec);
+  if (spec.commit === 'quorum') return lease;
+  return Math.min(lease, leaseOverMs(spec, spec) - FRESH_MS - MARGIN_MS);
+}
+
+/** The postmaster in the folder, unless it is suspended or in recovery, where it has no WAL writer. */
+function runningPrimaryIn(dataDir: string): ProcessId | undefined {
+  const all = postgresProcessesIn(dataDir);
+  const writer = all.find(({ pid }) =>
+    /^postgres: (\S+: )?walwriter\s*$/.test(commandOf(pid).join('')),
+  );
+  const found = writer && all.find(({ pid }) => pid === parentOf(writer.pid));
+  return found && activityOf(found.pid)?.state !== 'stopped' ? found : undefined;
+}
+
+/**
+ * @param here the former agent's answer. The first release leaves the status out.
+ * @param askedAt when it was asked, by performance.now()
+ */
+export function guardPrimaries(
+  { home, host }: { home: string; host: string },
+  { document, status }: Calls['GET /v1/here']['answer'],
+  askedAt: number,
+): void {
+  if (document === null || status === null) return;
+  const { id, spec } = document;
+  for (const group of Object.values(spec.groups)) {
+    if (!traitsOf(group).needsLease || group.withoutMajority === 'run') continue;
+    if (status === undefined && group.commit !== 'quorum') continue;
+    const withData = Object.values(group.members).filter(({ role }) => role !== 'logger');
+    const isAlone = withData.length === 1 || Object.keys(spec.hosts).length === 1;
+    if (isAlone && status?.site === undefined) continue;
+    for (const member of withData.filter((one) => one.host === host)) {
+      const server = runningPrimaryIn(placeIn(home, id, spec, group, member).dataDir);
+      if (server === undefined || findWatchdogs(server).length > 0) continue;
+      const leftMs = (): number => askedAt + graceMs(group) - performance.now();
+      startWatchdog(server, { leftMs, killAfterMs: KILL_AFTER_MS });
+    }
+  }
+}
