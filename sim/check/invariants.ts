@@ -11,6 +11,7 @@ import { isKept, type Folder } from '../world/disks.ts';
 import type { Image } from '../world/images.ts';
 import type { World } from '../world/world.ts';
 import { MaintenanceCheck } from './maintenance.ts';
+import { discardsSoundData } from './sound-data.ts';
 
 /** A commit that was acknowledged to its client, and its position in the WAL. */
 interface Acknowledged {
@@ -279,6 +280,8 @@ export class Invariants {
       this.acknowledged = [];
       this.forfeited.length = 0;
     }
+    const discarded = discardsSoundData(this.#world, before, record);
+    if (discarded !== null) throw this.#violation('sound-data', discarded);
     const broken = this.#maintenance.look(before, record, this.#world.spec);
     if (broken !== null) throw this.#violation('maintenance', broken);
     if ((record.stallFailovers ?? 0) > (before?.stallFailovers ?? 0))

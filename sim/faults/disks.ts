@@ -8,10 +8,17 @@ import type { Fault } from './fault.ts';
 
 const member = (world: World, random: Prng): string => random.pick(Object.keys(world.spec.members));
 
-function troubled(world: World, random: Prng, set: Set<string>, name: string, what: string): void {
+function troubled(
+  world: World,
+  random: Prng,
+  set: Set<string>,
+  name: string,
+  what: string,
+  maxMs = 15_000,
+): void {
   set.add(name);
   world.trace(() => `fault: ${name}: ${what}`);
-  world.clock.after(random.int(500, 15_000), () => set.delete(name));
+  world.clock.after(random.int(500, maxMs), () => set.delete(name));
 }
 
 export const DISK_FAULTS: Record<string, Fault> = {
@@ -36,6 +43,14 @@ export const DISK_FAULTS: Record<string, Fault> = {
     const loggers = Object.values(world.spec.members).filter(({ role }) => role === 'logger');
     if (loggers.length > 0)
       troubled(world, random, world.disksFull, random.pick(loggers).name, 'its disk is full');
+  },
+  // Any number of members, the primary included.
+  'disks-full': (world, random) => {
+    if (world.spec.storage !== 'local') return;
+    const share = random.pick([0.3, 0.6, 1]);
+    for (const name of Object.keys(world.spec.members))
+      if (random.chance(share))
+        troubled(world, random, world.disksFull, name, 'its disk is full', 40_000);
   },
   'space-used': (world, random) => {
     world.shares[member(world, random)] = random.chance(0.5) ? 0.9 : 0;

@@ -12,6 +12,7 @@ import { endHangs, HANGS } from './hangs.ts';
 import { HOST_FAULTS, crashAgent, freezeAgent, kill, later, powerOn, standStill } from './hosts.ts';
 import { LEASE_FAULTS } from './leases.ts';
 import { NETWORK_FAULTS } from './network.ts';
+import { endReplayFaults, REPLAY_FAULTS } from './replay.ts';
 import { mayRevert, REVERTS } from './reverts.ts';
 import { endStorageFaults, STORAGE_FAULTS } from './storage.ts';
 
@@ -19,6 +20,7 @@ export const FAULTS: Record<FaultName, Fault> = {
   ...HOST_FAULTS,
   ...NETWORK_FAULTS,
   ...DISK_FAULTS,
+  ...REPLAY_FAULTS,
   ...HANGS,
   ...CONSPIRACIES,
   ...REVERTS,
@@ -134,6 +136,7 @@ export class Faults {
     world.network.mendAll();
     world.network.trouble = 0;
     endHangs(world);
+    endReplayFaults(world);
     endStorageFaults(world);
     for (const set of [world.startsFail, world.copiesFail, world.disksFull, world.slow])
       set.clear();

@@ -3,6 +3,7 @@ import { dirname } from 'node:path';
 import type { LoggerRequests } from '../../src/members/machine.ts';
 import { PgorbitError } from '../../src/system/errors.ts';
 import type { LoggerStatus } from '../../src/wal/logger/logger.ts';
+import { walGone } from '../../src/wal/receive.ts';
 import type { ModelAgent } from './agent.ts';
 import { ModelLogger } from './logger.ts';
 import { lsnOf } from './wal.ts';
@@ -33,7 +34,7 @@ function statusOf(server: ModelLogger): LoggerStatus {
             slot: upstream.slot,
             state: full ? 'disk-full' : stream === null ? 'connecting' : 'streaming',
             heardMs: stream?.silentFor() ?? null,
-            error: null,
+            error: server.lacksWal && !full ? walGone('its upstream', 'WAL').toReport() : null,
           },
     followers: server.streams.map((one) => ({
       name: one.name,

@@ -21,6 +21,8 @@ export interface LoggerUpstream {
 
 export class ModelLogger extends Server {
   upstream: LoggerUpstream | null = null;
+  /** Whether the last attempt to connect has found that the upstream has removed the next WAL. */
+  lacksWal = false;
 
   constructor(world: World, options: ServerOptions) {
     super(world, options);
@@ -111,6 +113,7 @@ export class ModelLogger extends Server {
     const receiver = new Receiver(this, to.port, to.name);
     this.process.after(world.random.int(2, 12), () => {
       if (receiver.ended) return;
+      this.lacksWal = false;
       const upstream = world.disks.listening(to.port);
       const silent =
         upstream !== undefined &&
@@ -156,7 +159,8 @@ export class ModelLogger extends Server {
       data.oldest = start;
       return true;
     }
-    if (data.wal.length < source.oldest) return false;
+    this.lacksWal = data.wal.length < source.oldest;
+    if (this.lacksWal) return false;
     const fit = admits(data.wal, source.wal, source.flushed);
     if (fit !== 'forked') return fit === 'ok';
     const own = timelineOf(data.wal);

@@ -16,6 +16,8 @@ import { dataDirectoryOf, folderAt } from './storage.ts';
 import { positionOnDisk } from './wal.ts';
 import type { PromiseFile } from '../../src/contract/member-files.ts';
 
+const TAIL_LINES = 3;
+
 export function machineOf(agent: ModelAgent): Machine {
   const { world } = agent;
   const { disks, rules } = world;
@@ -148,7 +150,10 @@ export function machineOf(agent: ModelAgent): Machine {
       await pause();
       disks.home(home).restoreFrom = null;
     },
-    logSize: async () => 0,
-    readTail: async () => '',
+    logSize: async (file) => disks.home(parentOf(file)).log.length,
+    readTail: async (file, from = 0) => {
+      const { log } = disks.home(parentOf(file));
+      return log.slice(Math.max(from, log.length - TAIL_LINES)).join('\n');
+    },
   };
 }

@@ -6,7 +6,7 @@
 import { settingsIn } from '../../src/engine/config.ts';
 import type { World } from '../world/world.ts';
 import type { Data } from '../world/disks.ts';
-import { Receiver } from './receiver.ts';
+import { Receiver, REFUSALS } from './receiver.ts';
 import { Server, type ServerOptions } from './server.ts';
 import { Stream } from './stream.ts';
 import { counts, SyncCommits } from './sync-commit.ts';
@@ -46,8 +46,10 @@ export class ModelPostgres extends Server {
    * therefore not while replay is blocked by a conflict.
    */
   #startupConf: Conf;
-  /** Replay is paused until this time, by a conflicting query or by a user. */
+  /** A conflicting query holds up replay until this time. */
   pausedUntil = 0;
+  /** `paused`: by pg_wal_replay_pause(). */
+  replay: 'normal' | 'slow' | 'paused' = 'normal';
   /** Whether a smart shutdown is waiting for sessions to end. */
   smart = false;
   readonly commits: SyncCommits;
@@ -145,7 +147,11 @@ export class ModelPostgres extends Server {
 
   /** Whether replay is neither paused nor behind. */
   get replaysAll(): boolean {
-    return this.world.clock.now >= this.pausedUntil && this.replayed >= this.data.flushed;
+    return (
+      this.replay !== 'paused' &&
+      this.world.clock.now >= this.pausedUntil &&
+      this.replayed >= this.data.flushed
+    );
   }
 
   /** Sends SIGTERM to the WAL receiver. */
@@ -252,11 +258,16 @@ export class ModelPostgres extends Server {
     const { random } = this.world;
     this.#startupConf = this.conf;
     this.#restore();
-    if (!random.chance(0.1)) this.replayed = Math.max(this.replayed, data.flushed);
+    if (this.replay === 'normal' && !random.chance(0.1))
+      this.replayed = Math.max(this.replayed, data.flushed);
+    else if (this.replay === 'slow' && this.replayed < data.flushed && random.chance(0.05))
+      this.replayed += 1;
     const { upstream, name } = this.#startupConf;
     if (this.receiver !== null && (this.receiver.port !== upstream || this.receiver.name !== name))
       this.receiver.end();
-    else if (this.receiver === null && upstream !== null) this.#connect(this.#startupConf);
+    // A WAL receiver is started only when there is nothing left to replay.
+    else if (this.receiver === null && upstream !== null && this.replaysAll)
+      this.#connect(this.#startupConf);
   }
 
   /** The data directory from whose pg_wal the restore script reads, or null. */
@@ -309,6 +320,7 @@ export class ModelPostgres extends Server {
       else if (
         upstream === undefined ||
         upstream === this ||
+        world.disksFull.has(this.member) ||
         upstream.phase !== 'ready' ||
         !this.#served(upstream, conf.slot)
       )
@@ -323,11 +335,13 @@ export class ModelPostgres extends Server {
     const free =
       slot === null ||
       (upstream.data.slots.has(slot) && !upstream.streams.some((stream) => stream.slot === slot));
-    return (
-      free &&
-      length >= upstream.data.oldest &&
-      admits(this.data.wal, upstream.data.wal, upstream.data.flushed, segmentStart(length)) === 'ok'
-    );
+    if (!free) return false;
+    const fit =
+      length < upstream.data.oldest
+        ? 'removed'
+        : admits(this.data.wal, upstream.data.wal, upstream.data.flushed, segmentStart(length));
+    if (fit !== 'ok') this.log(REFUSALS[fit]);
+    return fit === 'ok';
   }
 
   #stream(receiver: Receiver, upstream: Server, conf: Conf): void {

@@ -103,6 +103,8 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
       await pause(20);
       const folder = folderAt(disks, dirname(dataDir));
       mayStart(folder);
+      if (world.disksFull.has(folder.marker.member))
+        throw new PgorbitError('volume-full', 'the file system of the data directory is full');
       if (rules.cgroup && !disks.cgroups.has(cgroup?.path ?? ''))
         throw new PgorbitError('postgres-failed', 'the cgroup does not exist any more');
       return started(

@@ -7,6 +7,17 @@ import type { Server } from './server.ts';
 import type { Stream } from './stream.ts';
 import { segmentStart, timelineOf, type WalRecord } from './wal.ts';
 
+/** What PostgreSQL logs if its upstream can't continue its WAL. */
+export const REFUSALS = {
+  removed:
+    'FATAL:  could not receive data from WAL stream: ERROR:  requested WAL segment 000000010000000000000001 has already been removed',
+  forked:
+    'LOG:  new timeline 2 forked off current database system timeline 1 before current recovery point 0/1',
+  ahead:
+    'FATAL:  could not receive data from WAL stream: ERROR:  requested starting point 0/2 is ahead of the WAL flush position of this server 0/1',
+  'behind-timeline': 'FATAL:  highest timeline 1 of the primary is behind recovery timeline 2',
+};
+
 export class Receiver {
   readonly server: Server;
   /** Null until the connection is established. */
@@ -56,7 +67,10 @@ export class Receiver {
     if (common > 0 && known[common - 1] !== records[common - 1]) {
       // The upstream switched to a new timeline before the end of this WAL. Its WAL sender stops at
       // that point.
-      if (known[common - 1]!.timeline !== records[common - 1]!.timeline) return this.end();
+      if (known[common - 1]!.timeline !== records[common - 1]!.timeline) {
+        server.log(REFUSALS.forked);
+        return this.end();
+      }
       throw new Violation(
         'diverged',
         `${server.member} continues from WAL that differs from its own, so that timeline ${timelineOf(wal)} was created twice`,

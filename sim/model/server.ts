@@ -136,6 +136,11 @@ export abstract class Server {
       this.#flushing = false;
       if (!this.reachesImage) return this.#panic();
       if (this.world.disksFull.has(this.member)) {
+        // A primary panics. A standby does, too, or only its WAL receiver ends.
+        if (this.data.logger === null) {
+          if (!this.inRecovery || this.world.random.chance(0.02)) return this.exit();
+          this.receiver?.end();
+        }
         this.process.after(200, () => this.flush());
         return;
       }
@@ -145,6 +150,11 @@ export abstract class Server {
       this.flush();
     };
     this.process.after(this.world.fsyncMs(this.world.storage?.host ?? this.host), done);
+  }
+
+  /** Appends a line to the server's log. */
+  log(line: string): void {
+    this.world.disks.home(this.home).log.push(line);
   }
 
   /** Sends flushed WAL to the followers. Other WAL is never sent. */

@@ -104,7 +104,7 @@ export class ModelSql implements PostgresClient {
       retained: {},
       slots: [...data.slots].sort(),
       loadedAt: '',
-      replayPaused: false,
+      replayPaused: inRecovery && server.replay === 'paused',
       logicalSlots: [],
       release: '18.7',
       consumers: [],
@@ -189,7 +189,8 @@ export class ModelSql implements PostgresClient {
   }
 
   async resumeReplay(): Promise<void> {
-    (await this.#server()).pausedUntil = 0;
+    const server = await this.#server();
+    if (server.replay === 'paused') server.replay = 'normal';
   }
 
   async isInRecovery(): Promise<boolean> {

@@ -156,7 +156,8 @@ export function dataDirectoryOf(agent: ModelAgent, path: string): DataDirectory 
           return source;
         throw new PgorbitError('postgres-failed', `port ${port} does not answer`);
       };
-      if (world.copiesFail.has(folderHere().marker.member))
+      const { member } = folderHere().marker;
+      if (world.copiesFail.has(member) || world.disksFull.has(member))
         throw new PgorbitError('volume-full', `no space left for ${path}`);
       for (let part = 0; part < 5; part += 1) {
         ask();

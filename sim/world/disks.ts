@@ -59,6 +59,8 @@ export interface Home {
   promised: PromiseFile;
   promisedDurably: PromiseFile;
   logger: LoggerFile | null;
+  /** The lines of the server's log. Their number stands for its size. */
+  log: string[];
 }
 
 /** A copy of everything that is durable on a host's disk, by path. */
@@ -91,6 +93,7 @@ export class Disks {
         promised: NO_PROMISE,
         promisedDurably: NO_PROMISE,
         logger: null,
+        log: [],
       };
       this.#homes.set(path, home);
     }
