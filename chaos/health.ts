@@ -11,7 +11,7 @@
 export const PROBE_MS = 3_000;
 /**
  * The allowance for noticing an outage: PostgreSQL gives a silent follower up after 5 s
- * (wal_sender_timeout), and an agent reports once a second.
+ * (members/postgres/silent-streams.ts), and an agent reports once a second.
  */
 export const NOTICE_MS = 6_000;
 /** Probes that are further apart are not one outage, since nothing is known about the time between. */

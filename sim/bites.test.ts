@@ -24,6 +24,7 @@ import {
   onlyTheFirstPredecessor,
   onlyTheManifestsTimeout,
   removedPredecessorsGoAtOnce,
+  silenceIsEvidence,
   votersChangeAtOnce,
 } from './bites.ts';
 import { runSeed, type RunOptions } from './run.ts';
@@ -346,6 +347,11 @@ describe('the simulation finds a violation: without', () => {
         checkRecovery: true,
       },
       ['progress'],
+    ],
+    [
+      'evidence for a repair, a slow replica loses sound data',
+      { ...quorum, decide: silenceIsEvidence, faults: ['replay-slow'], wishes: 'none' },
+      ['sound-data'],
     ],
     [
       'flushing before acknowledging, a power failure loses acknowledged commits',

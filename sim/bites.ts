@@ -25,6 +25,16 @@ const changed =
     return { ...decision, record: change(input.record, decision.record, input) };
   };
 
+/** Takes a standby that runs without streaming for one whose WAL is gone. */
+export const silenceIsEvidence: Decide = (input) => {
+  const error = { code: 'wal-invalid', message: 'it does not stream' } as const;
+  const seen = Object.entries(input.seen).map(([name, { at, report }]): [string, Seen] => [
+    name,
+    { at, report: report.state === 'catching-up' ? { ...report, error } : report },
+  ]);
+  return decideGroup({ ...input, seen: Object.fromEntries(seen) });
+};
+
 export const onlyTheFirstPredecessor = changed((_, after) =>
   after.promotion === null
     ? after

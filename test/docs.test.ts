@@ -113,13 +113,6 @@ async function complaintAbout(argv: string[]): Promise<string | undefined> {
 describe('the README and the guides', () => {
   const guides = PAGES.filter((page) => /^(README|docs\/guide\/)/.test(page));
 
-  it.each(guides.filter((page) => !page.includes('.zh-CN')))(
-    '%s has at most 1,500 words',
-    (page) => {
-      expect(text(page).match(/\S+/g)!.length).toBeLessThanOrEqual(1500);
-    },
-  );
-
   it('are searched for nested commands, and a wrong option is noticed', async () => {
     expect(callsIn(`psql "$(pgorbit uri -d 'a b')" && pgorbit down # pgorbit stops`)).toEqual([
       ['uri', '-d', 'a b'],

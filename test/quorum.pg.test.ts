@@ -342,7 +342,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
       signal(replica, 'SIGSTOP');
       // This is longer than wal_sender_timeout, so that later WAL is not even waiting in a socket
       // for the replica.
-      await sleep(8_000);
+      await sleep(13_000);
       // The agent is killed too, so that the old primary cannot take part in the election.
       signal(await processesOf(cluster, 'h1'), 'SIGKILL');
       signal(replica, 'SIGCONT');

@@ -4,6 +4,7 @@
  */
 import { acknowledgementsOf } from '../../src/decide/group/quorum.ts';
 import type { MemberSpec } from '../../src/model/spec.ts';
+import { SENDER_TIMEOUT_MS } from '../model/stream.ts';
 import type { Prng } from '../kernel/prng.ts';
 import { ModelLogger } from '../model/logger.ts';
 import { ModelPostgres } from '../model/postgres.ts';
@@ -259,7 +260,8 @@ export function atPromises(world: World, random: Prng, old: string): void {
     const friends = friendsOf(world, random, server);
     for (const friend of friends) crashHost(world, random, friend, random.int(50, 1_500));
     // The partition outlasts wal_sender_timeout, which frees the slots of the crashed followers.
-    if (friends.length > 0) conspire(world, server, friends, random.int(7_000, 14_000));
+    if (friends.length > 0)
+      conspire(world, server, friends, SENDER_TIMEOUT_MS + random.int(2_000, 9_000));
   });
 }
 
@@ -278,7 +280,9 @@ export function atSwitchover(world: World, random: Prng, from: string, to: strin
     [next, old],
   ] as const) {
     world.network.cut(one, other);
-    world.clock.after(random.int(5_200, 8_000), () => world.network.mend(one, other));
+    world.clock.after(SENDER_TIMEOUT_MS + random.int(200, 3_000), () =>
+      world.network.mend(one, other),
+    );
   }
 }
 

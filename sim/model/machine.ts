@@ -48,7 +48,10 @@ export function machineOf(agent: ModelAgent): Machine {
       if (rules.fence) folder.fenced = Math.max(folder.fenced ?? 0, term);
     },
     readSpace: async () => ({ total: 1e12, free: 1e12, ballast: 0 }),
-    diskSpace: async () => ({ freeBytes: 1e12, totalBytes: 1e12 }),
+    diskSpace: async (dir) => ({
+      freeBytes: world.disksFull.has(disks.at(dir)?.marker.member ?? '') ? 0 : 1e12,
+      totalBytes: 1e12,
+    }),
     withRoom: (_dir, _bytes, work) => work(),
     diskUsage: async () => null,
     async list(dir) {
@@ -150,9 +153,9 @@ export function machineOf(agent: ModelAgent): Machine {
       await pause();
       disks.home(home).restoreFrom = null;
     },
-    logSize: async (file) => disks.home(parentOf(file)).log.length,
+    logSize: async (file) => disks.home(parentOf(parentOf(file))).log.length,
     readTail: async (file, from = 0) => {
-      const { log } = disks.home(parentOf(file));
+      const { log } = disks.home(parentOf(parentOf(file)));
       return log.slice(Math.max(from, log.length - TAIL_LINES)).join('\n');
     },
   };

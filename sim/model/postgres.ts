@@ -8,7 +8,7 @@ import type { World } from '../world/world.ts';
 import type { Data } from '../world/disks.ts';
 import { Receiver, REFUSALS } from './receiver.ts';
 import { Server, type ServerOptions } from './server.ts';
-import { Stream } from './stream.ts';
+import { RECEIVER_TIMEOUT_MS, Stream } from './stream.ts';
 import { counts, SyncCommits } from './sync-commit.ts';
 import { admits, segmentStart, timelineOf } from './wal.ts';
 
@@ -298,7 +298,7 @@ export class ModelPostgres extends Server {
     const { receiver, world } = this;
     const stream = receiver?.stream;
     if (!receiver || !stream) return;
-    if (stream.silentFor() > 5_000) receiver.end();
+    if (stream.quietFor() > RECEIVER_TIMEOUT_MS) receiver.end();
     else if (world.clock.now - this.#saidAt >= STATUS_MS) {
       this.#saidAt = world.clock.now;
       receiver.flushed();

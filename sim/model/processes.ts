@@ -42,6 +42,7 @@ type Effects =
   | 'connect'
   | 'connectLogger'
   | 'makeLoggerSlot'
+  | 'ping'
   | 'knock';
 
 export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
@@ -209,6 +210,12 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
       )
         throw new PgorbitError('host-unreachable', `${logger.member} does not answer`);
       server.data.slots.add(name);
+    },
+    ping(_, port, __, done) {
+      const server = disks.listening(port);
+      const runs = server !== undefined && !server.process.frozen && !server.postmasterHangs;
+      const answers = runs && network.reaches(host, server.host);
+      return clock.after(random.int(1, 5), () => done(answers ? null : 'no answer'));
     },
     /** The kernel accepts connections even for a frozen server. */
     knock(_, port, __, done) {

@@ -46,7 +46,9 @@ export class ModelSql implements PostgresClient {
       server = this.#find();
     }
     if (server?.answers) return (this.#connected = server);
-    throw Object.assign(new Error('the server refuses the connection'), { code: 'ECONNREFUSED' });
+    throw Object.assign(new Error('the server refuses the connection'), {
+      code: server?.phase === 'recovering' ? '57P03' : 'ECONNREFUSED',
+    });
   }
 
   #find(): ModelPostgres | undefined {
@@ -90,7 +92,7 @@ export class ModelSql implements PostgresClient {
       // the replay position. Without a receiver, the flushed position is reported.
       received: inRecovery ? lsnOf(Math.max(receiver?.received ?? data.flushed, position)) : null,
       streamingFrom: receiver === null || stream === null ? null : `127.0.0.1:${receiver.port}`,
-      heardMs: stream === null ? null : stream.silentFor(),
+      heardMs: stream === null ? null : stream.quietFor(),
       lagMs: inRecovery ? 0 : null,
       sessions: server.sessions,
       systemIdentifier: data.systemIdentifier,
@@ -100,6 +102,7 @@ export class ModelSql implements PostgresClient {
         replay: lsnOf(one.replayed),
         flush: one.flushed === null ? null : lsnOf(one.flushed),
         synchronous: false,
+        repliedAt: String(one.repliedAt),
       })),
       retained: {},
       slots: [...data.slots].sort(),
@@ -199,6 +202,10 @@ export class ModelSql implements PostgresClient {
 
   async hasTablespacesOutside(): Promise<boolean> {
     return false;
+  }
+
+  async dataBytes(): Promise<number> {
+    return (await this.#server()).data.wal.length;
   }
 
   async commitNothing(): Promise<void> {

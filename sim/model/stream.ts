@@ -2,13 +2,15 @@
  * A replication connection, from the point of view of the WAL sender. If the receiver disappears
  * without closing the connection, the sender's end remains open for a while.
  */
+import { DEFAULT_SETTINGS } from '../../src/engine/settings.ts';
 import type { Pipe } from '../world/network.ts';
 import type { Receiver } from './receiver.ts';
 import type { Server } from './server.ts';
 import type { WalRecord } from './wal.ts';
 
-/** The value of wal_sender_timeout and wal_receiver_timeout, in ms. */
-const SILENCE_MS = 5_000;
+const timeoutMs = (name: string): number => 1000 * Number.parseInt(DEFAULT_SETTINGS(18)[name]!);
+export const SENDER_TIMEOUT_MS = timeoutMs('wal_sender_timeout');
+export const RECEIVER_TIMEOUT_MS = timeoutMs('wal_receiver_timeout');
 
 export class Stream {
   readonly sender: Server;
@@ -21,6 +23,7 @@ export class Stream {
    */
   flushed: number | null = null;
   replayed = 0;
+  repliedAt = 0;
   /** The receiver's last flushed record at the time of its last report. */
   has: WalRecord | null = null;
   /** synchronous_standby_names as this WAL sender has loaded it. */
@@ -28,6 +31,7 @@ export class Stream {
   readonly #there: Pipe;
   readonly #back: Pipe;
   #sent: number;
+  #sentAt = 0;
   #open = true;
   #receiverGone: number | null = null;
 
@@ -59,6 +63,7 @@ export class Stream {
     const from = this.#sent;
     const records = wal.slice(from, flushed);
     this.#sent = flushed;
+    this.#sentAt = this.sender.world.clock.now;
     const { receiver } = this;
     this.#there.send(() =>
       receiver.server.process.deliver(() => receiver.take(this, from, records)),
@@ -74,6 +79,7 @@ export class Stream {
         if (!this.#open) return;
         this.flushed = flushed;
         this.has = has;
+        this.repliedAt = sender.world.clock.now;
         this.replayed = replayed;
         sender.heard(this);
       }),
@@ -110,17 +116,24 @@ export class Stream {
       network.blockedFor(receiver.server.host, sender.host) ?? 0,
       gone,
     );
-    if (quiet > SILENCE_MS && !sender.process.frozen) this.closeBySender(false);
+    if (quiet > SENDER_TIMEOUT_MS && !sender.process.frozen) this.closeBySender(false);
   }
 
-  /** How long the receiver has received nothing, in ms. */
+  /** The age of the last message. An idle receiver asks for one after half of its timeout. */
+  quietFor(): number {
+    const silence = this.silentFor();
+    const idle = Math.max(0, this.sender.world.clock.now - silence - this.#sentAt);
+    return silence + (idle % (RECEIVER_TIMEOUT_MS / 2));
+  }
+
+  /** For how long nothing could have reached the receiver, in ms. */
   silentFor(): number {
     const { sender, receiver } = this;
     return Math.max(
       sender.world.network.silence(sender.host, receiver.server.host),
       sender.world.network.blockedFor(receiver.server.host, sender.host) ?? 0,
       sender.process.frozenFor(),
-      sender.alive ? 0 : SILENCE_MS + 1,
+      sender.alive ? 0 : RECEIVER_TIMEOUT_MS + 1,
     );
   }
 }

@@ -33,6 +33,7 @@ const FEATURES = {
   'enforce-hba': '0.3.0',
   undo: '0.3.0',
   'add-backup': '0.3.0',
+  'manual-reinit': '0.4.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

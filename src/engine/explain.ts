@@ -1,4 +1,5 @@
 /** Finds in a server's log why it failed to start, and which of its processes crashed. */
+import { DATA_HINTS } from '../model/repair.ts';
 import type { ErrorCode, ErrorReport } from '../system/errors.ts';
 
 interface Explanation {
@@ -64,7 +65,7 @@ const EXPLANATIONS: readonly Explanation[] = [
     hint: 'lower shared_buffers or max_connections, or raise the limits of the machine or container',
   },
   {
-    pattern: /No space left on device/,
+    pattern: /No space left on device|Disk quota exceeded/,
     code: 'volume-full',
     message: 'the file system of the data directory is full',
     hint: 'free space on it; PostgreSQL starts again after that',
@@ -143,19 +144,19 @@ const EXPLANATIONS: readonly Explanation[] = [
       /could not locate (?:a valid|required) checkpoint record|invalid (?:primary )?checkpoint record/,
     code: 'wal-invalid',
     message: 'the WAL from which recovery must start is missing or damaged',
-    hint: 'reinitialize this member',
+    hint: DATA_HINTS.reinitialize,
   },
   {
     pattern: /requested timeline \d+ (?:is not a child of|does not contain)/,
     code: 'wal-invalid',
     message: 'the WAL of this data directory has diverged from the timeline that it should follow',
-    hint: 'reinitialize this member',
+    hint: DATA_HINTS.reinitialize,
   },
   {
     pattern: /(?:incorrect checksum in control file|control file contains invalid)/,
     code: 'postgres-failed',
     message: 'the control file of the data directory is damaged',
-    hint: 'reinitialize this member',
+    hint: DATA_HINTS.reinitialize,
   },
   {
     pattern: /"([^"\n]+)"[^\n]*: Permission denied/,
@@ -192,9 +193,19 @@ export function explainStartFailure(logTail: string): ErrorReport {
       last === undefined
         ? 'PostgreSQL exited immediately without a message'
         : `PostgreSQL did not start: ${last.replace(/^.*?(FATAL|PANIC|ERROR):\s*/, '')}`,
-    hint: 'see its log for details',
+    hint: showsDamage(logTail) ? DATA_HINTS.damaged : 'see its log for details',
   };
 }
+
+/** The postmaster misses a file that every data directory has. */
+const FILES_MISSING =
+  /could not find the database system|is not a valid data directory|could not read file "global\/pg_control": read|could not open directory "pg_\w+": No such file/;
+/** Failures of the machine and of the configuration, which other data would meet too. */
+const NOT_THE_DATA =
+  /out of (?:shared )?memory|Cannot allocate memory|Too many open files|Read-only file system|Check free disk space|could not restore file/;
+
+const showsDamage = (log: string): boolean =>
+  (replayFailed(log) || FILES_MISSING.test(log)) && !NOT_THE_DATA.test(log);
 
 /** Matches the messages of LogChildExit() in postmaster.c. Exit codes 0 and 1 are not crashes. */
 const CRASHED =
@@ -209,11 +220,3 @@ export const replayFailed = (log: string): boolean =>
 /** The server's last message about a process that crashed, or null. */
 export const lastCrash = (log: string): string | null =>
   [...log.matchAll(CRASHED)].at(-1)?.[1] ?? null;
-
-/** The last WAL segment that a standby has requested from its upstream in vain, or null. */
-export const removedSegment = (log: string): string | null =>
-  [...log.matchAll(REMOVED)].at(-1)?.[1] ?? null;
-
-/** The server also logs the error without this beginning, when a follower of its own asks. */
-const REMOVED =
-  /could not receive data from WAL stream: ERROR:\s+requested WAL segment (\w+) has already been removed/g;

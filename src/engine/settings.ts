@@ -40,9 +40,11 @@ export function DEFAULT_SETTINGS(major: number): Record<string, string> {
     // With the default of 5 s, every promotion and every change of the upstream server would take
     // that long.
     wal_retrieve_retry_interval: '100ms',
-    // A dead connection must be noticed within the time allowed for a failover.
-    wal_receiver_timeout: '3s',
-    wal_sender_timeout: '5s',
+    // A silence of 3 s must end no connection. TCP's retransmissions can make it last twice as long,
+    // and an idle receiver asks for a reply only after half of its timeout. Agents notice a silence
+    // earlier (members/postgres/silent-streams.ts).
+    wal_receiver_timeout: '15s',
+    wal_sender_timeout: '10s',
     wal_receiver_status_interval: '1s',
     // Replicas serve queries. With this setting, vacuum on the primary keeps the rows that these
     // queries still need. Otherwise replay would cancel the queries or wait for them, which would

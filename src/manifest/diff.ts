@@ -362,6 +362,7 @@ const freeFields = ({
 }: GroupSpec): Record<string, string> => ({
   commit: g.commit,
   failover: g.failover,
+  reinit: g.reinit ?? 'automatic',
   reclone_above: percent(g.recloneAbove),
   checkpoint: g.checkpoint,
   election_timeout: formatDuration(g.electionTimeoutMs),

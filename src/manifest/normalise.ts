@@ -120,6 +120,7 @@ function group(name: string, value: Mapping, onlyHost: string, baseDir: string):
   const share = value['reclone_above'];
   const backups = mapping(value['backup']);
   const archived = archive(value['archive'] ?? text(backups['to']), backups, baseDir);
+  const reinit = text(value['reinit']) as GroupSpec['reinit'];
   const stallTimeoutMs = duration(value['stall_timeout']);
   return {
     name,
@@ -131,6 +132,7 @@ function group(name: string, value: Mapping, onlyHost: string, baseDir: string):
     ...lines('ident', value['pg_ident']),
     ...declared(value, baseDir),
     failover: (text(value['failover']) as GroupSpec['failover'] | undefined) ?? GROUP.failover,
+    ...(reinit !== undefined && { reinit }),
     recloneAbove: number(share) ?? parseRatio(text(share) ?? '') ?? GROUP.recloneAbove,
     checkpoint:
       (text(value['checkpoint']) as GroupSpec['checkpoint'] | undefined) ?? GROUP.checkpoint,

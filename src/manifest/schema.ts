@@ -334,6 +334,12 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
       `What happens when the primary fails. automatic: a replica is promoted at once. manual: the primary is restarted, and a replica is promoted only on request. Default ${GROUP.failover}.`,
     )
     .optional(),
+  reinit: z
+    .enum(['automatic', 'manual'], { error: 'the kind of reinitialization' })
+    .describe(
+      'What happens when a member can only be repaired by a new copy. automatic: it is copied again. manual: it keeps its data until `pgorbit reinit`. Default automatic.',
+    )
+    .optional(),
   reclone_above: z
     .union(
       [

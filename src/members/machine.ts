@@ -30,7 +30,7 @@ import { diskSpace } from '../system/disk-space.ts';
 import { exists, KeptReads } from '../system/durable.ts';
 import { ifMissing, PgorbitError } from '../system/errors.ts';
 import { readTail, removeTree } from '../system/files.ts';
-import { knock } from '../system/knock.ts';
+import { knock, ping } from '../system/knock.ts';
 import type { OsUser } from '../system/os-user.ts';
 import { identify, sendSignal } from '../system/proc.ts';
 import { reach } from '../system/reach.ts';
@@ -250,6 +250,7 @@ export const MACHINE = {
     new LoggerClient(control, timeoutMs),
   makeLoggerSlot,
   knock,
+  ping,
 };
 
 export type Machine = typeof MACHINE;

@@ -218,6 +218,8 @@ const memberRecord = object({
   reinitAttempts: number,
   /** How the member is reinitialized: by rewinding its data, or by replacing them with a copy. */
   reinitMethod: oneOf('rewind', 'copy'),
+  /** Present if this incarnation is a repair that nobody has asked for. */
+  automatic: flag,
   /**
    * The data that the incarnation `replacedBy` is to replace, if they may still vote until that
    * begins. `forked`: they are on an older timeline than the primary was.

@@ -249,6 +249,8 @@ export const groupSpec = object({
    * restarted in place, and only an administrator promotes a replica.
    */
   failover: oneOf('automatic', 'manual'),
+  /** `manual`: only `pgorbit reinit` repairs a member by a new copy. The default is `automatic`. */
+  reinit: optional(oneOf('automatic', 'manual')),
   /**
    * A replica is recloned when the blocks that it does not share exceed this fraction (0 to 1) of
    * the data. 0 disables this.

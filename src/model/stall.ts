@@ -1,6 +1,6 @@
 /** A primary that runs, but makes no progress. */
 import type { MemberProblem } from './report.ts';
-import { number, object, oneOf, type TypeOf } from './schema.ts';
+import { flag, number, object, oneOf, type TypeOf } from './schema.ts';
 import type { GroupSpec } from './spec.ts';
 
 export const STALL_TIMEOUT_MS = 15_000;
@@ -11,6 +11,8 @@ export const stallTimeoutOf = (spec: Pick<GroupSpec, 'stallTimeoutMs'>): number 
 export const stall = object({
   /** `postmaster`: it accepts no connection. `disk`: a process waits for it, and WAL stands still. */
   cause: oneOf('postmaster', 'disk'),
+  /** Present if the postmaster accepts no connection because it recovers from a crash. */
+  recovering: flag,
   /** For how many milliseconds an agent has seen this, without the time in which it did not run. */
   forMs: number,
 });
@@ -22,7 +24,19 @@ export const UNANSWERED = 'does not answer them';
 export const leavesClientsWaiting = (problems: readonly MemberProblem[]): boolean =>
   problems.some(({ code, message }) => code === 'clients-refused' && message.endsWith(UNANSWERED));
 
-export const STALL_PROBLEMS: Record<Stall['cause'], Omit<MemberProblem, 'since'>> = {
+export type StallKind = Stall['cause'] | 'recovery';
+
+/** A crash recovery has no cause of its own, which earlier releases could not read. */
+export const stallKindOf = ({ cause, recovering }: Stall): StallKind =>
+  recovering ? 'recovery' : cause;
+
+export const STALL_PROBLEMS: Record<StallKind, Omit<MemberProblem, 'since'>> = {
+  recovery: {
+    code: 'clients-refused',
+    level: 'warning',
+    message: "new clients can't connect: the server recovers from a crash",
+    hint: 'if no failover follows, wait for the recovery, or `pgorbit switchover`',
+  },
   postmaster: {
     code: 'clients-refused',
     level: 'warning',

@@ -12,22 +12,36 @@ import { until } from '../../system/wait.ts';
 
 /** How long to wait until a member has replayed all received WAL. */
 const REPLAY_MS = 10_000;
-/** How long receives() watches: longer than wal_receiver_timeout (engine/settings.ts). */
-const RECEIVER_MS = 4_000;
+/** How long receives() watches: longer than an idle connection is quiet (engine/settings.ts). */
+const RECEIVER_MS = 12_000;
 const POLL_MS = 50;
 
 type Asked = Needs<'view' | 'log' | 'credentials'>;
 
+/** A WAL receiver asks for a reply after half of its timeout. These have had one in time. */
+const LIVE_RECEIVERS = `
+select last_msg_receipt_time::text as heard
+from pg_stat_wal_receiver, pg_settings
+where status = 'streaming' and name = 'wal_receiver_timeout'
+  and (setting = '0' or clock_timestamp() - last_msg_receipt_time < (setting::int / 2 + 1500) * interval '1 ms')`;
+
 /**
  * Whether a leading member of this site receives WAL. A WAL receiver is still shown as streaming
- * until wal_receiver_timeout after its sender has gone, so the answer is true only if the receiver
- * is streaming for longer than that.
+ * after its sender has gone, so this waits until a message arrives or is overdue.
  */
 export async function receives(agent: Asked, signal: AbortSignal): Promise<boolean> {
-  const query = "select 1 from pg_stat_wal_receiver where status = 'streaming'";
-  const hasEnded = async (): Promise<boolean> =>
-    Object.values(await ofLeading(agent, (session) => session.query(query))).flat().length === 0;
-  return !(await until(hasEnded, RECEIVER_MS, POLL_MS, signal));
+  const lastMessages = async (): Promise<string[]> =>
+    Object.values(await ofLeading(agent, (sql) => sql.query<{ heard: string }>(LIVE_RECEIVERS)))
+      .flat()
+      .map(({ heard }) => heard);
+  const first = await lastMessages();
+  let last = first;
+  const isKnown = async (): Promise<boolean> => {
+    last = await lastMessages();
+    return last.length === 0 || last.some((heard) => !first.includes(heard));
+  };
+  await until(isKnown, RECEIVER_MS, POLL_MS, signal);
+  return last.length > 0;
 }
 
 /**

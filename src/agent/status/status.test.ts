@@ -128,7 +128,7 @@ describe('the status of a group', () => {
     const scene = new Scene().report('n2', { state: 'catching-up', streamingFrom: null });
     expect(group(statusAt(scene))).toMatchObject({
       state: 'degraded',
-      reason: 'n2 is catching-up',
+      reason: 'n2 is catching-up (it connects when it has replayed its WAL, and is at 0/100)',
     });
   });
 
@@ -431,7 +431,7 @@ describe('the status of a group', () => {
       expect(statusOfScene(scene)).toMatchObject({
         state: 'down',
         reason:
-          'no commit is acknowledged: n1 waits for 1 of n2, n3, and none streams; reads still work',
+          'no commit is acknowledged: n1 waits for 1 of n2, n3, and none streams; reads still work; n3 is failed',
       });
     });
 

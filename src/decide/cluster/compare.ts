@@ -33,6 +33,11 @@ export function compareSpecs(
     (after.enforceHba ?? before.enforceHba) !== before.enforceHba
   )
     requireRelease(status.agents, 'enforce-hba', '`enforce_pg_hba`');
+  const setsReinit = Object.values(after.groups).some(
+    ({ name, reinit }) => reinit !== undefined && before?.groups[name]?.reinit === undefined,
+  );
+  if (before !== null && status !== null && setsReinit)
+    requireRelease(status.agents, 'manual-reinit', '`reinit`');
   const changes = diffSpecs(
     before === null ? null : alignRoles(before, after, primaries),
     after,

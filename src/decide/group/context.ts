@@ -301,19 +301,31 @@ export const isStray = (timelines: GroupRecord['timelines'], timeline: number): 
   timeline > (timelines.length < TIMELINES_KEPT ? 1 : timelines[0]!.timeline) &&
   !timelines.some((one) => one.timeline === timeline);
 
+/** Sorts the members with a full disk last. */
+export const byRoom = (a: MemberReport | null, b: MemberReport | null): number =>
+  Number(a?.disk?.full === true) - Number(b?.disk?.full === true);
+
+/** Sorts the members first that have replayed furthest. One that does not answer comes last. */
+export const byReplay = (a: MemberReport | null, b: MemberReport | null): number =>
+  lsnNumber(b?.lsn ?? null) - lsnNumber(a?.lsn ?? null);
+
 /**
- * The members that can be promoted: those with the most WAL first, then by name. Members that
- * somebody has promoted by hand come last.
+ * The members that can be promoted, the quickest first. Members that somebody has promoted by hand
+ * come last, and before them those with a full disk.
+ * @param by `received` puts those with the most WAL first, for callers that can't fetch the rest
  */
-export function candidates(context: Context): string[] {
+export function candidates(context: Context, by: 'replayed' | 'received' = 'replayed'): string[] {
   const { members, timelines } = context.record;
   const strayed = (name: string): number =>
     Number(isStray(timelines, positionOf(context.report(name)).timeline));
+  const bySpeed: typeof byReplay = (a, b) =>
+    positionOf(b).timeline - positionOf(a).timeline || byRoom(a, b) || byReplay(a, b);
   return Object.keys(members)
     .filter((name) => isElectable(context, name) && mayBePromoted(context, name))
     .sort(
       (a, b) =>
         strayed(a) - strayed(b) ||
+        (by === 'replayed' ? bySpeed(context.report(a), context.report(b)) : 0) ||
         comparePositions(positionOf(context.report(b)), positionOf(context.report(a))) ||
         a.localeCompare(b),
     );

@@ -1,11 +1,13 @@
 /**
  * Elections on local storage, where no shared volume holds the old primary's WAL. The voters
- * promise the new term and report their WAL positions. The member with the most WAL is promoted; if
- * that member can't be the primary (a logger, for example), another candidate first streams the
- * missing WAL from it.
+ * promise the new term and report their WAL positions. The replica that has replayed furthest is
+ * promoted. If another member has more WAL (a logger, for example), the candidate first streams the
+ * rest from it.
  */
 import { same } from '../../system/same.ts';
 import {
+  byReplay,
+  byRoom,
   comparePositions,
   covers,
   isStopped,
@@ -168,6 +170,18 @@ const byRestart = (promotion: Promotion, a: PromisedMember, b: PromisedMember): 
     ? Number(b.member.name === promotion.primary) - Number(a.member.name === promotion.primary)
     : 0;
 
+/** Sorts the members first that can accept writes soonest, unless the primary only restarts. */
+function bySpeed(
+  context: Context,
+  promotion: Promotion,
+  a: PromisedMember,
+  b: PromisedMember,
+): number {
+  if (promotion.restart === true && promotion.attempts === 0) return 0;
+  const [one, other] = [context.report(a.member.name), context.report(b.member.name)];
+  return byRoom(one, other) || b.has.timeline - a.has.timeline || byReplay(one, other);
+}
+
 /** Sorts the members last that are to get other data. */
 const byRecall = ({ recalled = [] }: Promotion, a: PromisedMember, b: PromisedMember): number =>
   Number(recalled.includes(a.member.name)) - Number(recalled.includes(b.member.name));
@@ -228,7 +242,8 @@ export function elect(context: Context): boolean {
       byWal(a, b) ||
       stopped(a) - stopped(b) ||
       byRecall(promotion, a, b) ||
-      byRestart(promotion, a, b),
+      byRestart(promotion, a, b) ||
+      byReplay(context.report(a.member.name), context.report(b.member.name)),
   );
   // After a hand-over between sites, wait for a member that has all WAL of the other site.
   const end = context.input.site?.end ?? null;
@@ -424,8 +439,9 @@ function isCandidate(context: Context, member: MemberRecord): boolean {
 }
 
 /**
- * Chooses the candidate: the one that a user has requested, else the one with the most WAL, then by
- * name. Candidates that failed before come last, the latest failure at the very end.
+ * Chooses the candidate: the one that a user has requested, else the one that has replayed furthest,
+ * then by WAL and by name. Candidates that failed before come last, the latest failure at the very
+ * end.
  *
  * A member with WAL from beyond a fork can't stream the rest from the most advanced member. If that
  * is true of every regular candidate, or if they have failed, the replica with the most WAL becomes
@@ -451,6 +467,7 @@ function choose(
     (a, b) =>
       failedAt(a) - failedAt(b) ||
       byRecall(promotion, a, b) ||
+      bySpeed(context, promotion, a, b) ||
       byWal(a, b) ||
       byRestart(promotion, a, b) ||
       a.member.name.localeCompare(b.member.name),

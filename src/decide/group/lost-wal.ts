@@ -3,11 +3,27 @@
  * it. Such a loss takes a disk that went back in time and a second fault, such as an absent voter.
  */
 import { comparePositions, isStray, lsnNumber, type Context } from './context.ts';
-import { mayBeTheData } from './members.ts';
 import { startNewIncarnation } from './proof.ts';
 import { forkBefore } from './timelines.ts';
 import { areConclusive, askedMembers, hasSeveralDisks, voterSets } from './witnesses.ts';
 import type { Loss, MemberRecord, Promotion, WalPosition } from '../../model/record.ts';
+import type { ErrorCode, ErrorReport } from '../../system/errors.ts';
+
+/** Errors that are not caused by the member's data, so new data would not help. */
+const NOT_THE_DATA: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  'port-in-use',
+  'permission',
+  'shared-memory',
+  'engine-missing',
+  'engine-failed',
+  'volume-full',
+  'locked',
+  'setting-refused',
+  'agent-failed',
+  'host-unreachable',
+]);
+
+const mayBeTheData = ({ code }: ErrorReport): boolean => !NOT_THE_DATA.has(code);
 
 /** How many times in a row the promise of an unheard voter may fail. */
 const FAILURES_BEFORE_KEEPING = 5;
@@ -148,7 +164,7 @@ function keep(context: Context, name: string, loss: Loss, why: string): void {
       : `acknowledged commits are lost if another voter's disk went back in time: ${why}`;
   const { incarnation } = context.member(name);
   context.changeMember(name, { kept: { number, incarnation, loss, message } });
-  startNewIncarnation(context, name, { reinitMethod: 'copy' });
+  startNewIncarnation(context, name, { reinitMethod: 'copy', automatic: true });
   context.tell({
     level: loss === 'likely' ? 'error' : 'warning',
     kind: 'wal-lost',

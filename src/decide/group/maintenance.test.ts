@@ -1,7 +1,7 @@
 /** A pause, members that are stopped on request, and `promote: false`. */
 import { describe, expect, it } from 'vitest';
 import type { MemberReport } from '../../model/report.ts';
-import { Scene, down } from './testing/build.ts';
+import { Scene, down, LACKS_WAL } from './testing/build.ts';
 import { ABSENT_MS } from './witnesses.ts';
 import { decideGroup } from './decide.ts';
 
@@ -39,7 +39,7 @@ describe('a pause', () => {
     ['a crashed primary', (scene) => scene.report('n1', down(false))],
     ['a primary that was shut down', (scene) => scene.report('n1', down(true))],
     ['a silent primary', (scene) => scene.quiet('n1').report('n2', lost).report('n3', lost)],
-    ['a replica that does not stream', (scene) => scene.report('n2', lost)],
+    ['a replica whose WAL is gone', (scene) => scene.report('n2', LACKS_WAL)],
     [
       'a replica that has accepted writes',
       (scene) =>

@@ -1,44 +1,11 @@
-/** Rules for the members' life cycle: they are added, moved, reinitialized and removed. */
-import { followedBy, isStray, positionOf, problemOf, streams, type Context } from './context.ts';
+/** Rules for the members' life cycle: they are added, moved, rewound and removed. */
+import { isStray, positionOf, streams, type Context } from './context.ts';
 import { startRepair } from './proof.ts';
 import { joinsByPromise } from './recall.ts';
 import { forkBefore } from './timelines.ts';
-import { hasSeveralDisks } from './witnesses.ts';
-import type { ErrorCode, ErrorReport } from '../../system/errors.ts';
 import type { MemberRecord } from '../../model/record.ts';
-import { REPLICAS_REFUSED } from '../../model/report.ts';
 import { mayBeUnguarded } from './lease.ts';
 import { traitsOf } from '../../model/storage.ts';
-
-/**
- * A replica that runs but has not streamed for this long is reinitialized. The time doubles with
- * each of the first five attempts.
- */
-const REJOIN_MS = 10_000;
-/** How many times in a row a replica may fail to reach its goal before it is reinitialized. */
-const FAILURES_BEFORE_REINITIALIZING = 3;
-
-/**
- * The factor for REJOIN_MS if the member follows the other site, since a connection between sites
- * takes longer to recover.
- */
-const OTHER_SITE_FACTOR = 3;
-
-/** Errors that are not caused by the member's data, so new data would not help. */
-const NOT_THE_DATA: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
-  'port-in-use',
-  'permission',
-  'shared-memory',
-  'engine-missing',
-  'engine-failed',
-  'volume-full',
-  'locked',
-  'setting-refused',
-  'agent-failed',
-  'host-unreachable',
-]);
-
-export const mayBeTheData = ({ code }: ErrorReport): boolean => !NOT_THE_DATA.has(code);
 
 /** The initial record of a member. */
 export function newMember(context: Context, name: string): MemberRecord {
@@ -225,86 +192,13 @@ export function diverged(context: Context): boolean {
     startRepair(context, member.name, {
       reinitAttempts: member.reinitAttempts + 1,
       reinitMethod: forked ? 'rewind' : 'copy',
+      automatic: true,
     });
     context.tell({
       level: 'warning',
       kind: 'member-diverged',
       member: member.name,
-      message: `${member.name} has diverged: ${why}; ${forked ? 'rewinding it' : 'copying its data again'}`,
-    });
-    changed = true;
-  }
-  return changed;
-}
-
-export function reinitialize(context: Context): boolean {
-  const { record, spec } = context;
-  if (!hasReadyPrimary(context)) return false;
-  let changed = false;
-  for (const member of Object.values(record.members)) {
-    const report = context.report(member.name);
-    if (
-      member.goal.kind !== 'follow' ||
-      report === null ||
-      report.incarnation !== member.incarnation
-    )
-      continue;
-    // The member that follows the other site may hold the only copy of the data. It is
-    // reinitialized only while the other site has a primary.
-    const followsOtherSite = member.goal.upstream.site !== undefined;
-    if (followsOtherSite && context.input.site?.upstream?.writable !== true) continue;
-    // New data would not help if the upstream is at fault, as when it has no free WAL sender or
-    // slot, or is shutting down.
-    const upstream = followedBy(member.goal);
-    const refused =
-      upstream !== null &&
-      (context.report(upstream)?.error != null ||
-        context.report(upstream)?.state === 'stopping' ||
-        problemOf(context, upstream, REPLICAS_REFUSED) !== undefined);
-    const newDataMayHelp = !refused && (report.error === null || mayBeTheData(report.error));
-    const patience =
-      (followsOtherSite ? OTHER_SITE_FACTOR : 1) *
-      REJOIN_MS *
-      2 ** Math.min(member.reinitAttempts, 5);
-    // A standby that lacks WAL from before its consistent state never accepts connections.
-    const lacksWal = report.pid !== null && report.error?.code === 'wal-invalid';
-    // A foreign server may refuse replication for reasons that pgorbit can't see.
-    const mayBeRefused = followsOtherSite && context.input.site?.source !== undefined;
-    const silent =
-      context.heldFor(
-        `silent:${member.name}:${member.incarnation}`,
-        newDataMayHelp &&
-          ((report.ready && !mayBeRefused) || lacksWal) &&
-          !streams(context, member.name),
-      ) > patience;
-    // A server that dies in replay runs for a moment after each start.
-    const broken =
-      newDataMayHelp &&
-      report.failures >= FAILURES_BEFORE_REINITIALIZING &&
-      context.heldFor(`broken:${member.name}:${member.incarnation}`, true) >=
-        patience - REJOIN_MS &&
-      report.pid === null;
-    if (!silent && !broken) continue;
-    const why =
-      broken || lacksWal
-        ? (report.error?.message ?? 'it does not start')
-        : `it has not streamed for ${Math.round(patience / 1000)} s`;
-    const rewinds = traitsOf(spec).rewinds || member.role === 'standby' || followsOtherSite;
-    // On the primary's timeline a rewind finds no fork, and would take different WAL for the same.
-    const hasNoFork =
-      hasSeveralDisks(context) &&
-      report.timeline === context.report(record.primary ?? '')?.timeline;
-    const reinitMethod =
-      rewinds && member.reinitAttempts === 0 && !hasNoFork && !lacksWal ? 'rewind' : 'copy';
-    startRepair(context, member.name, {
-      reinitAttempts: member.reinitAttempts + 1,
-      reinitMethod,
-    });
-    context.tell({
-      level: 'warning',
-      kind: 'member-reinitialize',
-      member: member.name,
-      message: `${member.name} cannot follow its upstream: ${why}; reinitializing it`,
+      message: `${member.name} has diverged: ${why}; ${forked ? 'rewinding it' : context.spec.reinit === 'manual' ? 'it needs a new copy' : 'copying its data again'}`,
     });
     changed = true;
   }

@@ -31,8 +31,8 @@ const ATTEMPT_LIMIT_MS = 10_000;
 /** How many times in a row a candidate may fail. */
 const FAILURES_BEFORE_NEXT = 2;
 /**
- * A replica that has received nothing for this long no longer counts as connected to the primary. A
- * WAL receiver asks for a reply after half of wal_receiver_timeout without a message.
+ * A replica that has received nothing for this long no longer counts as connected to the primary. Its
+ * agent pings a primary that is idle (members/postgres/silent-streams.ts).
  */
 export const HEARD_MS = 2_000;
 /** How long the agent of a crashed primary may take to read pg_control. */
@@ -307,6 +307,7 @@ export function promoted(context: Context): boolean {
     if (context.record.members[old] !== undefined)
       startRepair(context, old, {
         reinitMethod: traitsOf(context.spec).rewinds ? 'rewind' : 'copy',
+        automatic: true,
       });
   }
   repairRecalled(context, promotion);

@@ -28,14 +28,14 @@ export function followerName(context: Context, member: MemberRecord): string {
   return `${member.name}@${counts ? context.record.term : NO_TERM}`;
 }
 
-type Repair = Partial<Pick<MemberRecord, 'reinitAttempts' | 'reinitMethod'>>;
+type Repair = Partial<Pick<MemberRecord, 'reinitAttempts' | 'reinitMethod' | 'automatic'>>;
 
 /**
  * Has the member reinitialized by increasing its incarnation. The new data come from a member whose
  * WAL is a prefix of the primary's, so the reinitialized member is proven.
  */
 export function startNewIncarnation(context: Context, name: string, how: Repair = {}): void {
-  const { former: _, ...member } = context.member(name);
+  const { former: _, automatic: __, ...member } = context.member(name);
   context.change({ members: { ...context.record.members, [name]: member } });
   context.changeMember(name, {
     incarnation: member.incarnation + 1,

@@ -130,7 +130,8 @@ function takeBack(context: Context, { former, ...member }: MemberRecord): void {
 export function repairRecalled(context: Context, { recalled = [] }: Promotion): void {
   const { primary, members } = context.record;
   for (const name of recalled)
-    if (name !== primary && members[name]?.joined === true) startRepair(context, name);
+    if (name !== primary && members[name]?.joined === true)
+      startRepair(context, name, members[name].automatic && { automatic: true });
 }
 
 /**

@@ -39,8 +39,8 @@ export function resume(
     return false;
   proveByPromise(context, promised, old.position);
   // Nobody waits for a member that has not joined, although it may have received WAL already.
-  for (const { name: other, former, incarnation } of unjoinedAbsentees(context)) {
-    startNewIncarnation(context, other, { reinitMethod: 'copy' });
+  for (const { name: other, former, incarnation, automatic } of unjoinedAbsentees(context)) {
+    startNewIncarnation(context, other, { reinitMethod: 'copy', ...(automatic && { automatic }) });
     // Data from before a fork have no WAL of the timeline that continues now.
     if (former?.forked && former.replacedBy === incarnation)
       context.changeMember(other, { former: { ...former, replacedBy: incarnation + 1 } });

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { down, memberRecord, memberSpec, reportOn, Scene } from './testing/build.ts';
+import { down, memberRecord, memberSpec, reportOn, Scene, LACKS_WAL } from './testing/build.ts';
 import type { GroupRecord, OperateRequest, PromisedPosition } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { leaseMs, leaseOverMs } from './context.ts';
@@ -452,14 +452,14 @@ const TESTS: Record<string, () => void> = {
     expect(scene.decide().members['n2']).toMatchObject({ joined: true, reinitAttempts: 0 });
   },
   reinitialize() {
-    const scene = new Scene().report('n2', { streamingFrom: null });
+    const scene = new Scene().report('n2', LACKS_WAL);
     expect(scene.wait(9_000).members['n2']?.incarnation).toBe(1);
     expect(scene.decide(2_000).members['n2']).toMatchObject({
       incarnation: 2,
       reinitAttempts: 1,
       joined: false,
     });
-    scene.report('n3', { ...down(true), failures: 3 });
+    scene.report('n3', { ...down(true), ...LACKS_WAL, failures: 3 });
     expect(scene.decide().members['n3']?.incarnation).toBe(2);
     const dying = new Scene().report('n3', { ready: false, streamingFrom: null, failures: 3 });
     expect(dying.wait(60_000).members['n3']?.incarnation, 'this start may succeed').toBe(1);
@@ -480,15 +480,13 @@ const TESTS: Record<string, () => void> = {
       apart.wait(60_000).members['n2']?.incarnation,
       'the network is the problem, not the data',
     ).toBe(1);
-    apart.report('n2', { streamingFrom: null, error: null });
+    apart.report('n2', LACKS_WAL);
     expect(
       apart.wait(9_000).members['n2']?.incarnation,
       'the time without a connection does not count',
     ).toBe(1);
     expect(apart.decide(2_000).members['n2']?.incarnation).toBe(2);
-    const ending = new Scene()
-      .report('n2', { streamingFrom: null })
-      .report('n1', { state: 'stopping' });
+    const ending = new Scene().report('n2', LACKS_WAL).report('n1', { state: 'stopping' });
     expect(ending.wait(60_000).members['n2']?.incarnation, 'the primary shuts down').toBe(1);
     const full = new Scene().report('n2', { streamingFrom: null });
     const problem = { level: 'warning' as const, message: 'x', hint: 'y', since: '' };

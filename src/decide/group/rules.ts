@@ -5,7 +5,7 @@
 import { isStopped, type Context, type Rule } from './context.ts';
 import { upgradeFinished } from './after-upgrade.ts';
 import { archive } from './archive.ts';
-import { admit, amend, created, diverged, forget, joined, reinitialize } from './members.ts';
+import { admit, amend, created, diverged, forget, joined } from './members.ts';
 import { damaged } from './damage.ts';
 import { elect } from './election.ts';
 import { hearUnheard, wentBack } from './lost-wal.ts';
@@ -16,6 +16,7 @@ import { recordTimeout } from './lease.ts';
 import { proven } from './proof.ts';
 import { recall } from './recall.ts';
 import { recloneNeeded } from './reclone.ts';
+import { reinitialize } from './repair.ts';
 import { forgetReplaced, restoreInPlace } from './restore.ts';
 import { isSwitching } from './restore-goals.ts';
 import { primaryHung } from './stall.ts';
@@ -98,7 +99,7 @@ export const RULES: Rule[] = [
   { name: 'damaged', whilePaused: true, apply: damaged },
   // Add or remove one voter, or confirm the last such change.
   { name: 'voters', whilePaused: true, apply: settleVoters },
-  // A member can't follow its upstream, so its data are rewound or copied again.
+  // There is evidence that a member can never follow, so its data are rewound or copied again.
   { name: 'reinitialize', apply: reinitialize },
   ...operationRules,
   // A replica has too many unshared blocks: reclone it when nothing else is in progress.

@@ -30,6 +30,12 @@ function cutOff(scene: Scene, othersConnect = true): Scene {
 }
 
 describe('a primary that hangs', () => {
+  it('in its crash recovery is replaced only if the others can commit without it', () => {
+    const stall = { cause: 'postmaster', recovering: true, forMs: 15_000 } as const;
+    expect(quorum().report('n1', { stall }).decide().primary).toBeNull();
+    expect(quorum().quiet('n3').report('n1', { stall }).decide(4_000).primary).toBe('n1');
+  });
+
   it.each(['postmaster', 'disk'] as const)('is replaced after stall_timeout: %s', (cause) => {
     const scene = quorum();
     expect(hang(scene, cause, 14_900).primary).toBe('n1');

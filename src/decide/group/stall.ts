@@ -1,7 +1,7 @@
 /**
- * The rule for a primary that runs, but does not work: its postmaster or its disk hangs, or its
- * voters can't reach it. It is replaced only if that loses no commit, and another member can do
- * better.
+ * The rule for a primary that runs, but does not work: its postmaster or its disk hangs, its crash
+ * recovery lasts, or its voters can't reach it. It is replaced only if that loses no commit, and
+ * another member can do better.
  */
 import { candidates, isStopped, problemOf, type Context } from './context.ts';
 import { finish } from './finish.ts';
@@ -12,7 +12,7 @@ import { awaitsFirstReplica } from './upgrade-followers.ts';
 import { arePromisesAFence, voterSets } from './witnesses.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
-import { stallTimeoutOf, type Stall } from '../../model/stall.ts';
+import { stallKindOf, stallTimeoutOf, type Stall, type StallKind } from '../../model/stall.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { STORAGE_SILENT } from '../../model/images.ts';
 
@@ -26,12 +26,13 @@ const WAITING_MS = 5_000;
 const AHEAD_MS = 3_000;
 
 interface Hang {
-  cause: Stall['cause'] | 'voters';
+  cause: StallKind | 'voters';
   forMs: number;
 }
 
 const WHAT: Record<Hang['cause'], string> = {
   postmaster: 'its postmaster has accepted no connection',
+  recovery: 'it has been recovering from a crash',
   disk: 'its disk has written no WAL',
   voters: 'too few voters have received its WAL',
 };
@@ -80,7 +81,9 @@ function withoutVotersMs(context: Context, primary: string): number | null {
 
 function hangOf(context: Context, primary: string): Hang | null {
   const forMs = withoutVotersMs(context, primary);
-  return reportedStall(context) ?? (forMs === null ? null : { cause: 'voters', forMs });
+  const stall = reportedStall(context);
+  if (stall !== null) return { cause: stallKindOf(stall), forMs: stall.forMs };
+  return forMs === null ? null : { cause: 'voters', forMs };
 }
 
 /** Whether the member has tried to connect to the primary, and has failed. */
@@ -111,6 +114,7 @@ function successorOf(
       name !== primary &&
       member?.joined === true &&
       report?.ready === true &&
+      report.disk?.full !== true &&
       report.incarnation === member.incarnation &&
       (cause !== 'disk' || member.host !== context.member(primary).host) &&
       (cause !== 'voters' || isCutOff(context, name))

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { DATA_HINTS } from '../../model/repair.ts';
 import { Scene, down, memberSpec } from './testing/build.ts';
 import type { SiteUpstream, SiteView } from './site-view.ts';
 import { onSites } from '../operation/stored.ts';
@@ -125,9 +126,10 @@ describe('a group on a standby site', () => {
     expect(scene.wait(60_000).primary).toBe('n1');
   });
 
-  test('reinitializes a leader that has not streamed for 30 s, but only while the other site has a primary', () => {
+  test('reinitializes a leader that has diverged for 30 s, but only while the other site has a primary', () => {
     const scene = standby();
-    scene.report('n1', { streamingFrom: null });
+    const error = { code: 'postgres-failed', message: 'x', hint: DATA_HINTS.reinitialize } as const;
+    scene.report('n1', { streamingFrom: null, error });
     scene.site = view({ upstream: upstream({ writable: false }) });
     scene.wait(600_000);
     expect(scene.member('n1').incarnation).toBe(1);

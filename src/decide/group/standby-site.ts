@@ -81,7 +81,7 @@ export function demoted(context: Context): boolean {
   });
   for (const { name } of Object.values(record.members)) {
     if (!input.site.handedOver && writers.has(name))
-      startNewIncarnation(context, name, { reinitMethod: 'rewind' });
+      startNewIncarnation(context, name, { reinitMethod: 'rewind', automatic: true });
   }
   context.tell({
     level: 'warning',
@@ -101,7 +101,7 @@ export function takeOverSite(context: Context): boolean {
   if (input.site?.role === 'standby' || record.standbySite !== true) return false;
   const end = input.site?.end ?? null;
   const elects = !traitsOf(spec).readsLeftWal;
-  const able = candidates(context).filter(
+  const able = candidates(context, 'received').filter(
     (name) => end === null || comparePositions(positionOf(context.report(name)), end) >= 0,
   );
   const candidate = able.find((name) => name === record.primary) ?? able[0];
@@ -186,7 +186,7 @@ export function leaderLost(context: Context): boolean {
       report !== null && report.pid === null && report.state !== 'attaching',
     ) > LEADER_MS;
   if (!silent && !down) return false;
-  const next = candidates(context).find((name) => name !== leader.name);
+  const next = candidates(context, 'received').find((name) => name !== leader.name);
   if (next === undefined) return false;
   context.change({ primary: next, term: record.term + 1 });
   context.tell({

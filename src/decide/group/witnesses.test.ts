@@ -110,7 +110,9 @@ describe('a failover', () => {
 
 describe("a member's data", () => {
   it("are copied, not rewound, if it can't stream on the primary's own timeline", () => {
-    const scene = group().report('n2', { streamingFrom: null });
+    const scene = group()
+      .report('n1', { history: [] })
+      .report('n2', { streamingFrom: null, received: '0/200' });
     scene.wait(11_000);
     expect(scene.member('n2')).toMatchObject({ incarnation: 2, reinitMethod: 'copy' });
   });
@@ -123,5 +125,29 @@ describe("a member's data", () => {
     scene.quiet('n1').report('n2', down(true)).decide(5_000);
     expect(scene.events).toEqual(['reclone-failed']);
     expect(scene.member('n2').incarnation).toBe(1);
+  });
+});
+
+describe('an election in which n2 has more WAL, but n3 has replayed more', () => {
+  const elected = (n3: Partial<MemberReport>) => {
+    const scene = group().witness('n2', 'n3').report('n1', down(false));
+    scene
+      .report('n2', { received: '0/900' })
+      .report('n3', { lsn: '0/800', received: '0/800', ...n3 });
+    scene.decide();
+    scene.report('n1', { goalTerm: 2 });
+    return promise(scene, { n2: '0/900', n3: '0/800' }).decide().promotion;
+  };
+
+  it('chooses n3, which first gets the rest', () => {
+    expect(elected({})).toMatchObject({
+      candidate: 'n3',
+      catchUp: { lsn: '0/900', upstream: { member: 'n2' } },
+    });
+  });
+
+  it('chooses n2 if the disk of n3 is full', () => {
+    const disk = { freeBytes: 0, totalBytes: 1e9, full: true };
+    expect(elected({ disk })).toMatchObject({ phase: 'promote', candidate: 'n2', catchUp: null });
   });
 });

@@ -7,11 +7,12 @@ import type { GroupRecord } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import type { SiteStatus } from '../../model/site.ts';
 import type { GroupSpec } from '../../model/spec.ts';
-import { STALL_PROBLEMS } from '../../model/stall.ts';
+import { STALL_PROBLEMS, stallKindOf } from '../../model/stall.ts';
 import { electionWait, whyNoSuccessor } from '../group/election-wait.ts';
 import { acknowledgementsOf } from '../group/quorum.ts';
 import { stallOf } from '../group/stall.ts';
 import * as shown from './reasons.ts';
+import { waitOf } from './waits.ts';
 
 interface Look {
   spec: GroupSpec;
@@ -56,7 +57,7 @@ function judgePrimary(look: Look, record: GroupRecord, name: string): Reason[] {
   const stall = stallOf(record, reportOf, Object.keys(record.members));
   const problem =
     primary?.problems.find(({ code }) => code === STORAGE_SILENT) ??
-    (stall && STALL_PROBLEMS[stall.cause]);
+    (stall && STALL_PROBLEMS[stallKindOf(stall)]);
   if (problem !== null)
     return [reason('primary-stalled', name, { problem: problem.code, detail: problem.message })];
   if (primary?.state === 'unknown' && members.some(({ state }) => state === 'streaming'))
@@ -66,7 +67,15 @@ function judgePrimary(look: Look, record: GroupRecord, name: string): Reason[] {
   const report = reportOf(name);
   if (primary?.state === 'running') {
     const waiting = quorumReason(record, name, report);
-    return waiting ? [waiting, ...shown.stoppedMembers(members)] : troubles(look, record);
+    if (waiting === null) return troubles(look, record);
+    const awaited = members.filter(
+      ({ voter, state }) => voter && (state === 'catching-up' || state === 'failed'),
+    );
+    return [
+      waiting,
+      ...shown.stoppedMembers(members),
+      ...awaited.map((member) => notStreaming(look, record, member)),
+    ];
   }
   const hasCrashed = report?.cleanStop === false && !report.ended && report.state !== 'starting';
   const how = hasCrashed ? 'it has crashed' : `it is ${primary?.state ?? 'missing'}`;
@@ -104,6 +113,14 @@ const conditionOf = (member: MemberStatus | undefined): { state: string; error: 
   state: member?.step ?? member?.state ?? 'missing',
   error: member?.error?.message ?? '',
 });
+
+function notStreaming({ spec, reportOf }: Look, record: GroupRecord, member: MemberStatus): Reason {
+  const error = waitOf({ spec, record, reportOf }, member.name);
+  return reason('member-not-streaming', member.name, {
+    ...conditionOf(member),
+    ...(error !== null && { error }),
+  });
+}
 
 function restoreReason({ restore, restores, primary, promotion }: GroupRecord): Reason | null {
   if (restore !== undefined && restore.step !== 'prepare')
@@ -208,7 +225,7 @@ function troubles(look: Look, record: GroupRecord): Reason[] {
     troubled.map((member) =>
       member.state === 'unknown' && member.step === null
         ? reason('member-unknown', member.name, agentOf(look, member.host))
-        : reason('member-not-streaming', member.name, conditionOf(member)),
+        : notStreaming(look, record, member),
     ),
     shown.memberProblems(members),
     voiceless.map(({ name, lagBytes }) =>

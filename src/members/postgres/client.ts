@@ -57,6 +57,8 @@ export interface PostgresClient extends Sql {
   isInRecovery(): Promise<boolean>;
   /** Whether the server keeps files of tablespaces outside its data directory. */
   hasTablespacesOutside(): Promise<boolean>;
+  /** The size of the databases that the role may measure, in bytes. */
+  dataBytes(): Promise<number>;
   /** Requests a promotion, and does not wait until it is complete. */
   promote(): Promise<void>;
   /** Commits an empty transaction without waiting for it, so that the WAL writer has to write. */
@@ -155,6 +157,15 @@ export class SqlClient extends SqlSession implements PostgresClient {
       "select exists (select from pg_tablespace where pg_tablespace_location(oid) like '/%') as outside",
     );
     return row?.outside === true;
+  }
+
+  async dataBytes(): Promise<number> {
+    const [row] = await this.query<{ bytes: number | null }>(
+      "select sum(pg_database_size(oid))::float8 as bytes from pg_database where has_database_privilege(oid, 'connect')",
+      [],
+      { timeoutMs: CHECKPOINT_MS },
+    );
+    return row?.bytes ?? 0;
   }
 
   async promote(): Promise<void> {

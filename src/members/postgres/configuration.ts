@@ -192,7 +192,7 @@ const protection = (input: ConfigurationInput, { address }: Endpoint): Record<st
  * TCP keepalives detect within seconds that a server has disappeared without closing the
  * connection.
  */
-const KEEPALIVES = { keepalives_idle: '2', keepalives_interval: '1', keepalives_count: '3' };
+const KEEPALIVES = { keepalives_idle: '2', keepalives_interval: '1', keepalives_count: '8' };
 
 function connectionString(parts: Record<string, string>): string {
   return Object.entries(parts)

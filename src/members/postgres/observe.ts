@@ -34,7 +34,14 @@ export interface Observation {
   synchronousNames: string | null;
   /** How much WAL each of pgorbit's slots retains, in bytes. */
   retained: Record<string, number>;
-  followers: { name: string; replay: string | null; flush: string | null; synchronous: boolean }[];
+  followers: {
+    name: string;
+    replay: string | null;
+    flush: string | null;
+    synchronous: boolean;
+    /** When the follower sent its last reply, by its own clock. */
+    repliedAt?: string | null;
+  }[];
   slots: string[];
   logicalSlots: LogicalSlot[];
   /** The process IDs of the WAL senders of logical slots. */
@@ -97,7 +104,7 @@ select r.recovery as "inRecovery",
      order by wal desc, wait_event_type is distinct from 'IO', pid limit 1) end as waiter,
   current_setting('synchronous_standby_names') as "synchronousNames",
   (select system_identifier::text from pg_control_system()) as "systemIdentifier",
-  (select coalesce(json_agg(json_build_object('name', application_name, 'replay', replay_lsn::text, 'flush', flush_lsn::text,
+  (select coalesce(json_agg(json_build_object('name', application_name, 'replay', replay_lsn::text, 'flush', flush_lsn::text, 'repliedAt', reply_time,
           'synchronous', sync_state in ('sync', 'quorum')) order by application_name), '[]') from pg_stat_replication where state = 'streaming') as followers,
   (select coalesce(json_object_agg(slot_name, greatest(0, pg_wal_lsn_diff(
           case when r.recovery then coalesce(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) else pg_current_wal_lsn() end, restart_lsn)) order by slot_name), '{}')

@@ -5,12 +5,13 @@
 import type { DataLook, DataDirectory } from '../../engine/data-directory.ts';
 import { whyUnanswered } from '../../engine/sql.ts';
 import type { TimelineFork } from '../../model/record.ts';
-import type { ErrorReport } from '../../system/errors.ts';
+import { errnoOf, type ErrorReport } from '../../system/errors.ts';
 import { ActivityMeter } from './activity.ts';
 import type { Facts } from './next-step.ts';
 import type { Observation } from './observe.ts';
 import { ProblemList } from './problem-list.ts';
 import { SettingsInForce } from './settings-in-force.ts';
+import { SilentStreams } from './silent-streams.ts';
 import type { Runtime } from '../../contract/member-files.ts';
 import type { MemberBase } from '../base.ts';
 import type { MemberEnvironment } from '../orders.ts';
@@ -25,10 +26,14 @@ type Parts = MemberBase<MemberEnvironment> & {
   server: ServerProcess;
   connections: Connections;
   configurator: Configurator;
+  folder: { lastLook: DataLook | null };
   suspension: { isOn: boolean };
   now(): number;
   sql(): PostgresClient;
 };
+
+/** The SQLSTATE with which a server refuses connections while it starts, recovers or stops. */
+const CANNOT_CONNECT_NOW = '57P03';
 
 export class Observer {
   /** The settings of the running server, as they were read last. */
@@ -37,6 +42,8 @@ export class Observer {
   readonly meter = new ActivityMeter();
   readonly inspector: Inspector;
   readonly #member: Parts;
+  readonly #streams: SilentStreams;
+  #isRefused = false;
   #observation: Observation | null = null;
   #unanswered: ErrorReport | null = null;
   #history: { timeline: number; begins: TimelineFork[] } | null = null;
@@ -44,6 +51,7 @@ export class Observer {
   constructor(member: Parts) {
     const { environment, place } = member;
     this.#member = member;
+    this.#streams = new SilentStreams(environment.machine.ping);
     this.inspector = new Inspector(
       (database) => member.connections.forReading(database),
       () => member.now(),
@@ -63,6 +71,12 @@ export class Observer {
   /** Why the running server does not answer the agent; null if it does, or is only starting. */
   get unanswered(): ErrorReport | null {
     return this.#unanswered;
+  }
+
+  /** Whether the server refuses connections because it has not finished its recovery. */
+  get recovers(): boolean {
+    const { server, folder } = this.#member;
+    return this.#isRefused && !server.stopping && folder.lastLook?.pidFile?.status !== 'stopping';
   }
 
   /** The timeline history of a running primary. */
@@ -87,7 +101,7 @@ export class Observer {
     if (server.stopping) return { process: 'stopping' };
     if (member.suspension.isOn) return { process: 'starting' };
     try {
-      const seen = await member.sql().observe();
+      const seen = await this.#query();
       this.meter.take(seen, member.now(), member.connections.statements);
       this.inspector.watch(seen.counters);
       // Under other goals the settings are not read, so that a promotion does not wait for the
@@ -103,6 +117,7 @@ export class Observer {
       if (member.suspension.isOn) return { process: 'starting' };
       environment.log.debug({ err: error }, 'postgres does not answer yet');
       member.connections.adaptTo(error);
+      this.#isRefused ||= errnoOf(error) === CANNOT_CONNECT_NOW;
       this.meter.interrupt();
       await this.#reportCrash(false);
       this.#unanswered = whyUnanswered(error);
@@ -113,8 +128,15 @@ export class Observer {
 
   /** Asks the server about its state only. @throws if it does not answer */
   async ask(): Promise<Observation> {
-    this.#observation = await this.#member.sql().observe();
+    this.#observation = await this.#query();
     return this.#observation;
+  }
+
+  async #query(): Promise<Observation> {
+    const member = this.#member;
+    const seen = await member.sql().observe();
+    this.#isRefused = false;
+    return this.#streams.apply(seen, member.orders, member.now());
   }
 
   /** Reads the history if the server is a primary on another timeline than before. */
@@ -150,6 +172,7 @@ export class Observer {
 
   /** Called when the server has exited. */
   forget(): void {
+    this.#isRefused = false;
     this.#observation = null;
     this.settings.forget();
   }

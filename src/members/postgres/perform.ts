@@ -12,6 +12,7 @@ import { requireSource } from '../require-source.ts';
 import { mayKeepWriting } from './may-write.ts';
 import type { Member } from './member.ts';
 import type { Step } from './next-step.ts';
+import { requireCopyAllowed } from './require-copy.ts';
 import { attach, type AttachTimes } from './steps/attach.ts';
 import { attachByCopy } from './steps/attach-copy.ts';
 import { attachByReuse } from './steps/attach-reuse.ts';
@@ -81,6 +82,7 @@ export async function perform(
         checkpoint: orders.spec.checkpoint,
         rate: orders.spec.members[member.place.member]?.rate ?? null,
       };
+      await requireCopyAllowed(member);
       if (orders.record.reinit !== undefined) await replaceDamagedRuntime(member);
       const cloner = member.storage.clonerOf(orders.goal.base ?? orders.goal.upstream);
       const cloned = cloner === null ? null : await attach(member, cloner, order, signal);
@@ -95,6 +97,7 @@ export async function perform(
       return null;
     case 'set-aside':
       await requireSource(member.orders, (upstream) => answers(member, upstream));
+      if (await hasOwnData(member)) await requireCopyAllowed(member);
       signal.throwIfAborted();
       await setAside(member);
       return null;
@@ -182,6 +185,12 @@ async function installForRouters({ connections, environment }: Member): Promise<
   } finally {
     await sql.close();
   }
+}
+
+/** False if the member's folder has at most an unfinished copy, which only takes space. */
+async function hasOwnData({ folder }: Member): Promise<boolean> {
+  const holding = await folder.holding();
+  return holding.kind === 'data' && holding.marker.incarnation > 0;
 }
 
 async function setAside(member: Member): Promise<void> {

@@ -16,11 +16,11 @@ it.each([
 );
 
 it.each([
-  ['the upstream sends messages', 'n2@7', 100, 1_000],
+  ['the upstream sends messages', 'n2@7', 100, 900],
   ['it does not stream', 'n2@7', null, 1_000],
   ['the upstream has been silent for a while', 'n2@7', 1_990, 50],
   ['it has no vote yet', 'n2@0', 100, 200],
-  ['term 10 is not mistaken for term 0', 'n2@10', 100, 1_000],
+  ['term 10 is not mistaken for term 0', 'n2@10', 100, 900],
 ])('the polling interval of a follower: %s', (_, name, heardMs, ms) => {
   expect(restAsFollower({ ...GOAL.follow, name }, heardMs)).toBe(ms);
 });

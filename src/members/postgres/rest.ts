@@ -4,6 +4,7 @@ import { HEARD_MS } from '../../decide/group/promotion.ts';
 import { countsForCommits } from '../../decide/group/quorum.ts';
 import type { Goal } from '../../model/record.ts';
 import { WAITING_MS } from '../loop.ts';
+import { PING_AFTER_MS } from './silent-streams.ts';
 
 /**
  * The polling interval: normally, and while the leading agent waits for a change on this member. If
@@ -41,8 +42,11 @@ export function restAsFollower(
   goal: Extract<Goal, { kind: 'follow' }>,
   heardMs: number | null,
 ): number {
+  const silence = heardMs ?? 0;
+  // An upstream that has fallen quiet has to be pinged first.
+  const due = silence < PING_AFTER_MS ? PING_AFTER_MS : HEARD_MS;
   return Math.min(
     countsForCommits(goal.name) ? IDLE_MS : EXPECTING_MS,
-    Math.max(WAITING_MS, HEARD_MS - (heardMs ?? 0)),
+    Math.max(WAITING_MS, due - silence),
   );
 }

@@ -11,7 +11,7 @@ import type { MemberEnvironment, Orders } from '../orders.ts';
 import { unlessPaused } from '../paused.ts';
 import { Finisher } from './after-upgrade.ts';
 import { StaleValues } from './stale-values.ts';
-import { LackingWal } from './lacking-wal.ts';
+import { ReceiverLog } from './receiver-log.ts';
 import { Member } from './member.ts';
 import { examine, type Examined } from './examine.ts';
 import { dataProven, nextStep, type Step } from './next-step.ts';
@@ -39,7 +39,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
    */
   #asks = { change: -1, since: 0 };
   readonly #reach: Reach;
-  readonly #lacking: LackingWal;
+  readonly #receiverLog: ReceiverLog;
   readonly #ports: Ports;
   readonly #watch: StallWatch;
   readonly #upstream: UpstreamWatch;
@@ -60,7 +60,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       { ...environment, wake: () => this.woken(), progressed: () => this.tell() },
       orders,
     );
-    this.#lacking = new LackingWal(environment.machine, place.logFile);
+    this.#receiverLog = new ReceiverLog(environment.machine, place.logFile);
     this.#ports = new Ports(environment.machine.knock);
     this.#watch = new StallWatch(this.member);
     this.#upstream = new UpstreamWatch(this.member);
@@ -184,7 +184,11 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
 
   protected decide(orders: Orders, facts: Examined): Step {
     const step = nextStep({ goal: orders.goal, member: orders.record, term: orders.term, facts });
-    const pauses = (step.do === 'attach' || step.do === 'initdb') && this.member.copies.pausing;
+    const pauses =
+      (step.do === 'attach' ||
+        step.do === 'initdb' ||
+        (step.do === 'set-aside' && facts.data !== null)) &&
+      this.member.copies.pausing;
     return pauses
       ? { do: 'nothing', reached: false, ...(this.error && { error: this.error }) }
       : unlessPaused(step, orders, facts);
@@ -196,6 +200,9 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       if (step.do === 'promise') await this.#promise(signal);
       else this.#attached = (await perform(this.member, step, signal)) ?? this.#attached;
       if (step.do === 'attach') this.#forgetFailures();
+    } catch (error) {
+      if (step.do === 'attach' || step.do === 'set-aside') await this.member.storage.putBack();
+      throw error;
     } finally {
       this.member.nowDoing(null, { publish: false });
     }
@@ -211,6 +218,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   async #promise(signal: AbortSignal): Promise<void> {
     const { term } = this.member.orders;
     this.member.nowDoing('promising', { publish: false });
+    await this.member.storage.putBack();
     await promise(this.member, term, signal, (position) => {
       this.member.memory.noteVerified(term, position);
       if (this.facts === null) return;
@@ -222,13 +230,13 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   protected async rest(step: Rest): Promise<number> {
     const { member } = this;
     member.nowDoing(null, { publish: false });
-    const lacked = this.#lacking.isFound;
-    const lacking = await this.#lookForWal();
-    if (lacking !== null) {
-      this.complain(lacking);
+    const hadEvidence = this.#receiverLog.hasEvidence;
+    const refusal = await this.#readReceiverLog();
+    if (refusal !== null && this.#receiverLog.hasEvidence) {
+      this.complain(refusal);
       return this.pause();
     }
-    if (lacked) this.error = null;
+    if (hadEvidence) this.error = null;
     if (!step.reached) {
       if (step.error !== undefined) this.complain(step.error);
       return step.error === undefined ? this.pause() : IDLE_MS;
@@ -239,7 +247,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     else this.error = null;
     if (isProven) await member.storage.dropAside();
     if (goal.kind === 'stop' && member.orders.isClusterStopped) await member.storage.close();
-    if (goal.kind === 'follow') return this.#following(goal);
+    if (goal.kind === 'follow') return this.#following(goal, refusal);
     this.arrived();
     if (goal.kind !== 'primary') return IDLE_MS;
     const now = this.clock.now();
@@ -251,16 +259,21 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   }
 
   /** The error of a standby that can't get its next WAL. Each attempt streams for a moment. */
-  async #lookForWal(): Promise<ErrorReport | null> {
-    const { orders, observation, server } = this.member;
-    const streams = observation?.streamingFrom != null && !this.#lacking.isFound;
+  async #readReceiverLog(): Promise<ErrorReport | null> {
+    const { orders, observation, server, connections } = this.member;
+    const streams = observation?.streamingFrom != null && !this.#receiverLog.hasEvidence;
     if (orders.goal.kind !== 'follow' || server.pid === null || streams) {
-      this.#lacking.forget();
+      this.#receiverLog.forget();
       return null;
     }
-    const upstream = displayName(orders.goal.upstream);
-    const progress = `${server.pid} ${upstream} ${orders.term} ${observation?.received}`;
-    return this.#lacking.look(upstream, progress, this.clock.now());
+    const { upstream } = orders.goal;
+    const name = displayName(upstream);
+    const progress = `${server.pid} ${name} ${orders.term} ${observation?.lsn}`;
+    return this.#receiverLog.look(
+      { name, connect: () => connections.to(upstream) },
+      progress,
+      this.clock.now(),
+    );
   }
 
   protected async release(): Promise<void> {
@@ -278,11 +291,11 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
    * complete and is reported.
    * @returns the time until the next round, in ms
    */
-  #following(goal: Extract<Goal, { kind: 'follow' }>): number {
+  #following(goal: Extract<Goal, { kind: 'follow' }>, refusal: ErrorReport | null): number {
     const { member } = this;
     if (member.observation?.streamingFrom == null) {
       if (this.waited() >= UNREACHED_MS)
-        this.error = this.#reach.look(goal.upstream, this.clock.now());
+        this.error = this.#reach.look(goal.upstream, this.clock.now()) ?? refusal;
       return this.pause();
     }
     this.arrived();

@@ -4,7 +4,7 @@
  */
 import type { Postmaster } from '../../engine/postmaster.ts';
 import type { MemberProblem } from '../../model/report.ts';
-import { STALL_PROBLEMS, type Stall } from '../../model/stall.ts';
+import { STALL_PROBLEMS, stallKindOf, type Stall } from '../../model/stall.ts';
 import { inStep } from '../../system/lifecycle.ts';
 import type { PostgresClient } from './client.ts';
 import { mayKeepWriting } from './may-write.ts';
@@ -83,7 +83,8 @@ export class StallWatch {
     // A server that starts or stops does not answer, and has much to write.
     const isBusy = server.stopping || this.#loop.at === 0;
     const answer = isBusy ? { flushed: null, waiter: null } : this.#answer;
-    judge.look({ now, postmaster: pid, calledAfter, answer, activityOf, blockedChildOf });
+    const recovers = orders.goal.kind === 'primary' && this.#member.observer.recovers;
+    judge.look({ now, postmaster: pid, calledAfter, answer, recovers, activityOf, blockedChildOf });
     this.#call(watched);
     this.#killIfReplaced(watched);
     this.#report(judge.stall);
@@ -165,7 +166,7 @@ export class StallWatch {
   #report(stall: Stall | null): void {
     if (stall === null && this.#problems.length === 0) return;
     const member = this.#member;
-    const found = stall === null ? [] : [STALL_PROBLEMS[stall.cause]];
+    const found = stall === null ? [] : [STALL_PROBLEMS[stallKindOf(stall)]];
     const { problems, events } = compareProblems(this.#problems, found, new Date().toISOString());
     this.#problems = problems;
     member.environment.progressed();

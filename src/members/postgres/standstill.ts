@@ -44,6 +44,8 @@ export interface Signs {
   calledAfter: number | null;
   /** The server's newest answer; null if it does not answer. */
   answer: Pick<Observation, 'flushed' | 'waiter'> | null;
+  /** Whether the server refuses connections because it has not finished its recovery. */
+  recovers?: boolean;
   activityOf: (pid: number) => Activity | null;
   blockedChildOf: (pid: number) => number | null;
 }
@@ -52,6 +54,7 @@ export interface Signs {
 export class StallJudge {
   readonly #postmaster = new Standstill();
   readonly #disk = new Standstill();
+  readonly #recovery = new Standstill();
   #postmasterCause: Stall['cause'] = 'postmaster';
   /** The process whose wait is measured. */
   #waiter: number | null = null;
@@ -60,8 +63,11 @@ export class StallJudge {
   #confirmed = false;
 
   get stall(): Stall | null {
+    const recovery = this.#recovery.as('postmaster');
     return (
-      this.#postmaster.as(this.#postmasterCause) ?? (this.#confirmed ? this.#disk.as('disk') : null)
+      this.#postmaster.as(this.#postmasterCause) ??
+      (this.#confirmed ? this.#disk.as('disk') : null) ??
+      (recovery && { ...recovery, recovering: true })
     );
   }
 
@@ -79,6 +85,7 @@ export class StallJudge {
   }
 
   look(signs: Signs): void {
+    this.#recovery.note(signs.recovers === true ? 'recovery' : null, signs.now);
     this.#postmaster.note(this.#markOfPostmaster(signs), signs.now);
     this.#disk.note(this.#markOfDisk(signs), signs.now);
   }

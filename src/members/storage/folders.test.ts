@@ -86,3 +86,18 @@ test('the data of an interrupted rewind are set aside, not deleted', async () =>
   expect(existsSync(place.dir)).toBe(false);
   expect(existsSync(join(`${place.dir}.aside-1`, 'data'))).toBe(true);
 });
+
+test.each([
+  ['an unfinished copy', 0, 1],
+  ['no complete copy', 2, 2],
+])('the data that a repair has set aside are put back in place of %s', async (_, copy, left) => {
+  const place = await placed('h1');
+  const marker = (await MACHINE.readMarker(place.dir))!;
+  const record = { incarnation: 2, automatic: true, former: { incarnation: 1, replacedBy: 2 } };
+  const storage = openStorage(place, environment, () => ({ record }) as Orders);
+  await storage.setAside();
+  await placed('h1');
+  await MACHINE.writeMarker(place.dir, { ...marker, incarnation: copy });
+  await storage.putBack();
+  expect(await MACHINE.readMarker(place.dir)).toMatchObject({ incarnation: left });
+});

@@ -96,6 +96,19 @@ export abstract class Folders {
     return this.moveAside(`${KEPT}${number}`, false);
   }
 
+  async putBack(): Promise<void> {
+    const { machine, volume } = this.environment;
+    const { former, incarnation, joined, automatic } = this.orders().record;
+    if (joined || automatic !== true || former?.replacedBy !== incarnation) return;
+    const aside = this.pathOf(`${ASIDE}${former.incarnation}`);
+    if ((await machine.readMarker(aside))?.incarnation !== former.incarnation) return;
+    const holding = await holdingOf(this.place, machine);
+    if (holding.kind === 'data' && (holding.marker.rewinding ?? holding.marker.incarnation) > 0)
+      return;
+    await this.discard();
+    await volume.moveMember(aside, this.place.dir);
+  }
+
   async hasAside(): Promise<boolean> {
     return (await this.asides()).length > 0;
   }

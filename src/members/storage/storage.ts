@@ -80,6 +80,11 @@ export interface MemberStorage {
    * @param kept data up to this incarnation remain until a person deletes them, or until remove()
    */
   setAside(kept?: MemberRecord['kept']): Promise<void>;
+  /**
+   * Undoes setAside() after a repair's copy has failed, so that an election can still recall the
+   * data. Does nothing unless they are unchanged, and the member has no complete others.
+   */
+  putBack(): Promise<void>;
   /** The folder that was set aside last, of those that dropAside() will delete; null if none. */
   dispensable(): Promise<string | null>;
   /** Where the data are that remain in this way. */

@@ -103,7 +103,7 @@ test.each([
   ['synchronous_commit', 'off', 'on'],
   ['password_encryption', 'md5', 'scram-sha-256'],
   ['max_wal_senders', '5', '16'],
-  ['wal_sender_timeout', '1min', '5s'],
+  ['wal_sender_timeout', '1min', '10s'],
   ['default_transaction_read_only', 'on', 'off'],
   ['port', '5432', '(left to pgorbit)'],
   ['ssl_cert_file', '/etc/a.pem', '(left to pgorbit)'],

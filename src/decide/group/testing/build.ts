@@ -122,6 +122,12 @@ export const down = (cleanStop: boolean): Partial<MemberReport> => ({
   cleanStop,
 });
 
+/** A standby whose upstream has removed the WAL that it needs. */
+export const LACKS_WAL: Partial<MemberReport> = {
+  streamingFrom: null,
+  error: { code: 'wal-invalid', message: 'n1 has already removed a segment' },
+};
+
 /**
  * A group with its clock. Tests change the reports and call decide(), which stores the decision in
  * the record.

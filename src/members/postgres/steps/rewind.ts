@@ -4,7 +4,7 @@
  */
 import { answerFrom } from '../../../engine/rewind/source.ts';
 import { isAway } from '../../../engine/sql.ts';
-import { PgorbitError, toReport } from '../../../system/errors.ts';
+import { errnoOf, PgorbitError, toReport } from '../../../system/errors.ts';
 import { displayName } from '../../../decide/group/goals.ts';
 import type { Member } from '../member.ts';
 import { ownTablespaces } from '../tablespaces.ts';
@@ -14,6 +14,7 @@ import { ownTablespaces } from '../tablespaces.ts';
  * new primary do not compete with it for the processor and the disk.
  */
 const SPARE_MS = 100;
+const TOO_MANY_CONNECTIONS = '53300';
 
 /**
  * Before the first change, the marker file is set to incarnation 0, so that the data count as
@@ -68,7 +69,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
   } catch (error) {
     if (signal.aborted) throw error;
     // This error says nothing about the data, so they are kept for the next attempt.
-    if (!begun && isAway(error))
+    if (!begun && (isAway(error) || errnoOf(error) === TOO_MANY_CONNECTIONS))
       throw new PgorbitError(
         'host-unreachable',
         `${place.member} cannot be rewound while ${displayName(from)} is unavailable: ${toReport(error).message}`,
@@ -78,7 +79,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
     member.tell({
       level: 'warning',
       kind: 'rewind-impossible',
-      message: `${place.member} can't be rewound (${toReport(error).message}): all data are copied again`,
+      message: `${place.member} can't be rewound (${toReport(error).message}): it needs a new copy`,
     });
   } finally {
     await source.close();

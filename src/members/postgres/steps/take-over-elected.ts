@@ -137,6 +137,8 @@ async function catchUp(
     slot: '',
     name: `${member.place.member}@${term}`,
   });
+  // A standby connects only when it has replayed its own WAL.
+  await member.sql().resumeReplay();
   const end = parseLsn(target.lsn);
   let last = -1n;
   let movedAt = member.now();

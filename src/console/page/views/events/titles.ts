@@ -74,6 +74,7 @@ export const CHINESE_TITLES: Readonly<Record<string, string>> = {
   'member-rebuild': '正在重建',
   'member-recalled': '为选举保留数据',
   'member-reinitialize': '正在重建',
+  'repair-withheld': '暂不重建',
   'member-removed': '已移除成员',
   'member-start': '按要求启动',
   'member-stop': '按要求停止',

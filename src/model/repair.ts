@@ -1,0 +1,46 @@
+/** What the decider and a member's agent agree on before the member's data are replaced. */
+import type { ErrorCode, ErrorReport } from '../system/errors.ts';
+
+/** The hints by which an error says that the data are at fault, where its code does not. */
+export const DATA_HINTS = {
+  reinitialize: 'reinitialize this member',
+  damaged: 'its data or its WAL are damaged; see its log for details',
+};
+
+const DATA_CODES: ReadonlySet<ErrorCode> = new Set([
+  'wal-invalid',
+  'state-corrupt',
+  'other-cluster',
+]);
+
+/** Whether the error is evidence against the data. An error of an unknown cause is none. */
+export const blamesData = ({ code, hint = '' }: ErrorReport): boolean =>
+  DATA_CODES.has(code) || Object.values(DATA_HINTS).includes(hint);
+
+export const leftToPerson = (member: string): ErrorReport => ({
+  code: 'unsafe',
+  message: 'it needs a new copy, which `reinit: manual` leaves to a person',
+  hint: `pgorbit reinit ${member}`,
+});
+
+const MB = 1024 * 1024;
+/** The room for the WAL of a copy, besides a tenth of its size. */
+const WAL_BYTES = 64 * MB;
+
+/**
+ * The error if a copy of `dataBytes` does not fit into `freeBytes`; otherwise null. The size is
+ * rounded, because each new message is an event.
+ */
+export function noRoomForCopy(
+  member: string,
+  dataBytes: number,
+  freeBytes: number,
+): ErrorReport | null {
+  const needed = 1.1 * dataBytes + WAL_BYTES;
+  if (needed <= freeBytes) return null;
+  return {
+    code: 'volume-full',
+    message: `it needs a new copy, which waits for about ${Number((needed / MB).toPrecision(2))} MB of free space`,
+    hint: `free that much on its disk; or run \`pgorbit stop ${member}\`, delete its data directory, and start it again`,
+  };
+}
