@@ -1,6 +1,7 @@
 /** Reads what a server has of the declared roles and databases. It reads only catalogs. */
 import type { DatabaseSpec, Declared } from '../../model/declared.ts';
 import { inSession, type Sql } from '../sql.ts';
+import { hasGivenName, isPrivate } from '../undo/private-tables.ts';
 import { NEWEST } from '../../model/versions.ts';
 import { type Access, ACCESSES, accessRole, type ObjectKind, PRIVILEGES } from './access.ts';
 
@@ -19,6 +20,8 @@ export interface RoleFacts {
 export interface AccessFacts {
   /** The objects on which it lacks a privilege, with quoted names. */
   lacking: { kind: ObjectKind; name: string }[];
+  /** The private tables of undos on which it has a privilege. */
+  exposed: { name: string }[];
   /** Whose future objects it gets. */
   defaults: { kind: ObjectKind; creator: string }[];
 }
@@ -105,8 +108,14 @@ select kind, name from (
   union all
   select case relkind when 'S' then 'sequence' else 'table' end, format('%I.%I', nspname, relname), relacl
   from pg_class c join schemas s on s.oid = relnamespace
-  where relkind in ('r', 'p', 'v', 'm', 'f', 'S') and ${isOfNoExtension('c')}
+  where relkind in ('r', 'p', 'v', 'm', 'f', 'S') and ${isOfNoExtension('c')} and not ${isPrivate('c')}
 ) as objects(kind, name, acl) where not ${IS_GRANTED} order by name`;
+
+const EXPOSED = `
+select format('%s.%I', relnamespace::regnamespace, relname) as name from pg_class c
+where ${hasGivenName('c')} and ${isPrivate('c')} and relpersistence <> 't' and exists (
+  select from aclexplode(relacl) join pg_roles r on r.oid = grantee where rolname::text = $1 and grantor = relowner)
+order by name`;
 
 const DEFAULTS = `
 select kind, creator from (
@@ -150,6 +159,7 @@ async function readContents(sql: Sql, spec: DatabaseSpec): Promise<Contents> {
     const values = [accessRole(access, spec.name), JSON.stringify(PRIVILEGES[access])];
     contents.access[access] = {
       lacking: await sql.query(LACKING, values, PATIENT),
+      exposed: await sql.query(EXPOSED, values.slice(0, 1), PATIENT),
       defaults: await sql.query(DEFAULTS, values, PATIENT),
     };
   }

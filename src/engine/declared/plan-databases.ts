@@ -10,7 +10,11 @@ import { type Findings, named, obstacle, type ServerInput, shared, type Step } f
 const INHERIT_OPTION = 16;
 const OBJECTS_PER_GRANT = 200;
 
-const NO_ACCESS: AccessFacts = { lacking: [{ kind: 'schema', name: 'public' }], defaults: [] };
+const NO_ACCESS: AccessFacts = {
+  lacking: [{ kind: 'schema', name: 'public' }],
+  exposed: [],
+  defaults: [],
+};
 const EMPTY: Contents = { extensions: ['plpgsql'], creators: [], foreignCode: null, access: {} };
 
 interface Subject extends ServerInput {
@@ -133,7 +137,13 @@ function* planGrants(subject: Subject, access: Access): Findings {
     yield shared(`GRANT CONNECT ON DATABASE ${quoteIdent(spec.name)} TO ${role}`, lacks('itself'));
   if (access === 'write' && contents.creators?.includes(name) === false)
     yield inside('GRANT CREATE ON SCHEMA public', lacks('schema public'));
-  const { lacking, defaults } = contents.access[access] ?? NO_ACCESS;
+  const { lacking, exposed, defaults } = contents.access[access] ?? NO_ACCESS;
+  for (const table of exposed)
+    yield {
+      database: spec.name,
+      sql: `REVOKE ALL ON TABLE ${table.name} FROM ${role} CASCADE`,
+      drift: drift(isOld, `opens ${table.name}, the private table of an undo, to \`${access}\``),
+    };
   const creators = [...new Set([owner, ...spec.write])].filter((one) => one !== AGENT_ROLE);
   for (const kind of OBJECT_KINDS) {
     const grant = `GRANT ${PRIVILEGES[access][kind].join(', ')} ON ${kind.toUpperCase()}`;

@@ -79,6 +79,22 @@ describe.each(installedVersions())('PostgreSQL %i', (version) => {
     expect(await run(name, 'table by_hand', reader)).toEqual([]);
   });
 
+  it('keeps the tables of undos private, and closes those that were opened', async () => {
+    const declared = declare({ name: 'pay', owner: 'payer', read: ['auditor'], write: ['clerk'] });
+    await apply(declared);
+    const made = (table: string): string => `create table ${table} ();
+      comment on table ${table} is 'The rows of public.t before 2026-01-02T03:04:05Z, from pgorbit undo 1-3000A28';`;
+    await run('pay', made('closed_before_1_3000a28') + made('renamed'));
+    expect((await plan(declared, declared)).steps).toEqual([]);
+    // The owner's default privileges open these.
+    await run('pay', made('opened_before_1_3000a28') + made('in_use'), 'payer');
+    expect((await apply(declared, declared)).join()).toContain('opens public.opened_before');
+    for (const role of ['auditor', 'clerk']) {
+      await expect(run('pay', 'table opened_before_1_3000a28', role)).rejects.toThrow('denied');
+      expect(await run('pay', 'table in_use', role)).toEqual([]);
+    }
+  });
+
   it('sets and resets only the declared settings', async () => {
     await run('postgres', "create role tuned; alter role tuned set work_mem = '5MB'");
     const tuned = (settings: Record<string, string>): Declared => ({

@@ -4,6 +4,7 @@ import { quoteLiteral } from '../quote.ts';
 import { compareSql, mergeSql, type Column, type Pair } from './merge.ts';
 import { neededFirst } from './objects.ts';
 import type { Place } from './places.ts';
+import { privateComment } from './private-tables.ts';
 import { IS_COLUMN } from './recipes/recipe.ts';
 import { createAndLoad, isPlainType, withColumns } from './rows.ts';
 import { jsonOf, type Progress, type Session, type Sides } from './session.ts';
@@ -100,6 +101,14 @@ const presentSql = (table: string): string => `
       order by indisprimary desc, indexrelid`)} as keys
   from pg_class c where oid = ${quoteLiteral(table)}::regclass`;
 
+/** @param table a name or an OID */
+async function hasRowSecurity(session: Session, table: string): Promise<boolean> {
+  const [found] = await session.run(
+    `select relrowsecurity from pg_class where oid = ${quoteLiteral(table)}::regclass`,
+  );
+  return found === 't';
+}
+
 /** Finds each former column in today's table: by its number, or else by its name. Pure. */
 function pairOf(mistake: Mistake, place: Place, former: Former[], present: Present): Pair {
   const losses = mistake.losses.filter(({ oid }) => oid === place.oid);
@@ -155,13 +164,16 @@ export async function putBeside(
       ? [present.owner]
       : await copy.run(`select pg_get_userbyid(relowner) from pg_class where oid = ${shape.oid}`);
     const create = `create table ${name} (${former.map((one) => `${one.name} ${one.stored}`).join(', ')});
-      comment on table ${name} is ${quoteLiteral(`The rows of ${shape.name} before ${mistake.time}, from pgorbit undo ${mistake.id}`)}`;
+      comment on table ${name} is ${quoteLiteral(privateComment(shape.name, mistake))}`;
     const sources = await sourcesOf(copy, shape);
     const rows = await createAndLoad(
       sides,
       { table: name, owner: owner!, loans: [], create, sources },
       progress,
     );
+    // Privileges alone do not keep pg_read_all_data out.
+    if ((await hasRowSecurity(copy, String(shape.oid))) || (await hasRowSecurity(primary, table)))
+      await primary.run(`alter table ${name} enable row level security`);
     await primary.run(`analyze ${name}`);
     const pair = pairOf(mistake, shape, former, present);
     made.push({ key: table, needs: present.needs, pair, rows });

@@ -406,6 +406,7 @@ function livingTables(scenes: Scenes): void {
     await expect(live.run('set role reader; table secret_before_1_3000a28')).rejects.toThrow(
       'permission denied',
     );
+    expect(await live.run('set role pg_read_all_data; table secret_before_1_3000a28')).toEqual([]);
     await expect(planUndo(scenes.servers.primary, mistake)).rejects.toThrow(
       'already in public.secret_before_1_3000a28',
     );
