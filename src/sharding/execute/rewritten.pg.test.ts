@@ -60,6 +60,12 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     ).toEqual(['0', '0', '0']);
   });
 
+  it('finds a column that is named with its database', async () => {
+    await run('create table t (id int); insert into t select generate_series(1, 5)');
+    const later = 'select from t as t where t.id = postgres.public.t.id + 4';
+    expect(await run(`delete from t where exists (${later}) returning id`)).toEqual(['1']);
+  });
+
   it('needs no privilege for the defaults of COPY, and no temporary table for now()', async () => {
     await run(
       `create table t (id int, at timestamptz default now()); grant insert (id) on t to reader`,

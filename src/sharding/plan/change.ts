@@ -5,6 +5,7 @@ import { isReplicated, type Relation, type Tables } from '../catalog/tables.ts';
 import { GTM, notSupported } from '../nodes.ts';
 import { gather } from './gather.ts';
 import { inspect, nodesWithCopies } from './inspect.ts';
+import { withDistinctNames } from './names.ts';
 import { levelOf } from './pins.ts';
 import type { Planner, WithParts } from './planner.ts';
 import { joinedByKey } from './scatter.ts';
@@ -46,6 +47,8 @@ export async function planChange(
 ): Promise<ChangePlan> {
   const { scope } = planner;
   const statement = parseStatement(source);
+  const distinct = withDistinctNames(source, statement, scope);
+  if (distinct !== source) return planChange(distinct, planner, onEachCopy);
   const fields = Object.values(statement)[0] as UpdateStmt & DeleteStmt;
   const { relations, functions } = inspect(statement, scope);
   const target = relations.get(fields.relation!)!;

@@ -11,6 +11,7 @@ import { nodesWithAllRows } from '../catalog/distribution.ts';
 import { CHANGES, functionsIn, inspect } from './inspect.ts';
 import { GTM, notSupported } from '../nodes.ts';
 import { fieldCallsIn } from './hidden-calls.ts';
+import { withoutSchemas } from './names.ts';
 import { levelOf, sourceOf } from './pins.ts';
 import { SqlText, type Replacement } from './sql-text.ts';
 import { fullName, type Column, type Relation, type Tables } from '../catalog/tables.ts';
@@ -21,6 +22,7 @@ type Relations = ReadonlyMap<RangeVar, Relation>;
 const SYSTEM_COLUMNS = new Set(['ctid', 'tableoid', 'xmin', 'xmax', 'cmin', 'cmax']);
 
 /**
+ * @param statement a result of withDistinctNames(). PostgreSQL prints views with distinct names.
  * @param isThere whether a relation needs no copy, because it is on the node that runs the
  * statement. The default assumes that this node is the gtm.
  * @throws ClientError if the statement would have a different result on copies
@@ -90,13 +92,7 @@ export function gather(
       });
       replacements.push(inPlaceOf(node, keyed.has(node) ? at : `(${at})`, sql));
     }
-    walk([tree], (kind, fields) => {
-      // A copy has no schema, so `schema.table.column` becomes `table.column`.
-      const { fields: names, location } = fields as ColumnRef;
-      if (kind === 'ColumnRef' && names?.length === 3)
-        replacements.push(sql.replacement(sql.at(location), sql.at(location) + 2, ''));
-    });
-    return sql.with(replacements);
+    return sql.with([...replacements, ...withoutSchemas(tree, copied, sql, scope)]);
   };
   return { source: statement, text: rewrite(statement, null), parts };
 }

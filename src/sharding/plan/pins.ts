@@ -72,6 +72,7 @@ export function levelOf(
   relations: Relations,
 ): Level {
   const level: Level = { sources: [], opaque: false, conditions: [] };
+  const joins: (Level['conditions'][number] & { joined: Source[] })[] = [];
   const addTable = (node: RangeVar, nullable: boolean): void => {
     const relation = relations.get(node);
     if (relation === undefined || relation.kind !== 'table' || node.alias?.colnames !== undefined)
@@ -109,12 +110,25 @@ export function levelOf(
         : nullable
           ? new Set(level.sources.slice(first))
           : null;
-    for (const condition of conjuncts(quals)) level.conditions.push({ condition, only });
+    const joined = level.sources.slice(first);
+    for (const condition of conjuncts(quals)) joins.push({ condition, only, joined });
   };
   if (target !== undefined) addTable(target, false);
   for (const item of from ?? []) add(item, false);
+  for (const { condition, only, joined } of joins)
+    if (!seemsToUseOthers(condition, joined, level)) level.conditions.push({ condition, only });
   for (const condition of conjuncts(where)) level.conditions.push({ condition, only: null });
   return level;
+}
+
+/** ON sees only the tables of its join. A name that fits another one belongs to an outer query. */
+function seemsToUseOthers(condition: Node, joined: readonly Source[], level: Level): boolean {
+  let found = false;
+  walk([condition], (kind, fields) => {
+    const source = kind === 'ColumnRef' ? sourceOf(fields, level)?.source : undefined;
+    found ||= source !== undefined && !joined.includes(source);
+  });
+  return found;
 }
 
 /** Returns the table to which a column belongs, or undefined if that is not certain. */
@@ -169,16 +183,12 @@ export function constantOf(node: Node, family: string | null, keyOf: KeyOf): Key
 /** The pinned tables of a level and of the queries that contain it, by alias. */
 type Known = ReadonlyMap<string, { source: Source; key: Key }>;
 
-/** Returns the pinned tables of a level, by alias. */
-function pinLevel(
-  level: Level,
-  outer: Known,
-  keyOf: KeyOf,
-): Map<string, { source: Source; key: Key }> {
-  const pins = new Map<string, { source: Source; key: Key }>();
+/** Returns the pinned tables of a level. Tables of different schemas can have the same alias. */
+function pinLevel(level: Level, outer: Known, keyOf: KeyOf): Map<Source, Key> {
+  const pins = new Map<Source, Key>();
   const links: { to: Source; from: Source }[] = [];
   const pin = (source: Source, key: Key | null): void => {
-    if (key !== null && !pins.has(source.alias)) pins.set(source.alias, { source, key });
+    if (key !== null && !pins.has(source)) pins.set(source, key);
   };
   for (const { condition, only } of level.conditions) {
     const sides = equalityOf(condition);
@@ -199,8 +209,8 @@ function pinLevel(
           links.push({ to: source, from: owner.source });
         continue;
       }
-      const [alias, column] = (other.ColumnRef.fields ?? []).map(nameOf);
-      const known = column === undefined ? undefined : outer.get(alias ?? '');
+      const [alias, column, ...more] = (other.ColumnRef.fields ?? []).map(nameOf);
+      const known = column === undefined || more.length > 0 ? undefined : outer.get(alias ?? '');
       if (
         known !== undefined &&
         !level.opaque &&
@@ -213,7 +223,7 @@ function pinLevel(
   }
   for (let size = -1; size !== pins.size;) {
     size = pins.size;
-    for (const { to, from } of links) pin(to, pins.get(from.alias)?.key ?? null);
+    for (const { to, from } of links) pin(to, pins.get(from) ?? null);
   }
   return pins;
 }
@@ -254,7 +264,7 @@ export function pinsOf(statement: Node, relations: Relations, keyOf: KeyOf): Pin
     for (const source of level.sources) {
       const { distribution } = source.relation;
       if (distribution === null || distribution.method === 'replication') continue;
-      const key = pins.get(source.alias)?.key;
+      const key = pins.get(source);
       if (key === undefined) return false;
       found.push({ distribution, key });
     }
@@ -262,11 +272,12 @@ export function pinsOf(statement: Node, relations: Relations, keyOf: KeyOf): Pin
     const visible = [...outer].filter(
       ([alias]) => !level.opaque && !level.sources.some((one) => one.alias === alias),
     );
+    const own = [...pins].map(([source, key]) => [source.alias, { source, key }] as const);
     // Subqueries in FROM and WITH do not see the tables of this level.
     const { fromClause, usingClause, withClause, ...expressions } = fields;
     return (
       inside({ fromClause, usingClause, withClause }, new Map(visible)) &&
-      inside(expressions, new Map([...visible, ...pins]))
+      inside(expressions, new Map([...visible, ...own]))
     );
   };
   const inside = (fields: Fields, outer: Known): boolean => {

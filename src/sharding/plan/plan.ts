@@ -10,6 +10,7 @@ import { checkFunctions, planChange, type ChangePlan } from './change.ts';
 import { withClockInCasts } from './clock-words.ts';
 import { inspect, nodesWithCopies, type Scope } from './inspect.ts';
 import { planLocking, type LockingPlan } from './locking.ts';
+import { withDistinctNames } from './names.ts';
 import { planOnce } from './once.ts';
 import type { Planner } from './planner.ts';
 import { planQuery, type QueryPlan } from './query.ts';
@@ -41,8 +42,10 @@ const NO_SHARED_DATA = /^(?:pg_temp|pg_catalog|information_schema|pgorbit)$/;
 /** @throws ClientError if the statement is not supported */
 export async function planStatement(original: string, planner: Planner): Promise<Plan> {
   const { scope } = planner;
-  const text = planner.withTimes(withAssignedDefaults(withClockInCasts(original, scope), scope));
-  const statement = parseStatement(text);
+  const timed = planner.withTimes(withAssignedDefaults(withClockInCasts(original, scope), scope));
+  const parsed = parseStatement(timed);
+  const text = withDistinctNames(timed, parsed, scope);
+  const statement = text === timed ? parsed : parseStatement(text);
   const target = targetOf(statement, scope);
   if (target !== null && 'MergeStmt' in statement)
     throw notSupported('MERGE cannot change distributed tables', 'Use INSERT with ON CONFLICT.');

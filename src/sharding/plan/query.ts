@@ -2,6 +2,7 @@
 import { quoteIdent } from '../../engine/quote.ts';
 import { gather } from './gather.ts';
 import { inspect, nodesWithCopies } from './inspect.ts';
+import { withDistinctNames } from './names.ts';
 import { hasPseudoTypes, placeholder, type Planner, type WithParts } from './planner.ts';
 import { PARTS, scatter } from './scatter.ts';
 import { locksRows, parseStatement } from './tree.ts';
@@ -22,6 +23,8 @@ export interface QueryPlan extends WithParts {
 export async function planQuery(source: string, planner: Planner): Promise<QueryPlan> {
   const { tables } = planner.scope;
   const statement = parseStatement(source);
+  const distinct = withDistinctNames(source, statement, planner.scope);
+  if (distinct !== source) return planQuery(distinct, planner);
   const { relations, unknown, functions, targets } = inspect(statement, planner.scope);
   const writes = targets.length > 0 || tables.routines.writeOnGtm(functions);
   const common = { kind: 'query', source, writes } as const;

@@ -36,7 +36,64 @@ const withColumnGrants = (distribution: string): string => `
   insert into t values (22), (23) returning id
   insert into t values (24), (31) -- 42501`;
 
+const NAMESAKES = `
+  set client_min_messages = warning; drop schema if exists live, gone, kept cascade; create schema live; create schema gone; create schema kept
+  create table live.p (id int primary key, mail text) distribute by modulo (id)
+  create table gone.p (n int primary key, mail text) distribute by modulo (n)
+  create table kept.p (k int primary key, mail text) distribute by replication
+  insert into live.p select i, 'm' || i from generate_series(1, 10) i
+  insert into gone.p select i - 7, 'm' || i from generate_series(8, 14) i
+  insert into kept.p values (1, 'm2'), (2, 'm9'), (3, 'none')`;
+const IS_GONE = 'exists (select from gone.p where gone.p.mail = live.p.mail)';
+
 export const REWRITTEN: Record<string, string> = {
+  'queries of tables that have the same name': `${NAMESAKES}
+    select p.id, live.p.*, row_to_json(p), p::text from live.p where ${IS_GONE}
+    select * from only (live.p) join gone.p * on gone.p.mail = live.p.mail
+    select * from live.p, gone.p where id = 1
+    select * from live.p join gone.p on id = n
+    select * from live.p join gone.p on id = n order by id limit 2 for update of p
+    select count(*) as p from live.p, kept.p order by p
+    select j.* from (live.p join gone.p using (mail)) j
+    select live.p.mail, count(*) from live.p, gone.p group by live.p.id
+    select id from live.p where ${IS_GONE} union all select gone.p.n from gone.p
+    select id, x.* from live.p, lateral (select p.n from gone.p where p.mail = live.p.mail) x
+    select id, (select count(*) from live.p where live.p.id < 3) from live.p
+    create view v as select id from live.p where ${IS_GONE}
+    select public.v.id from v
+    create table made as select id from live.p where ${IS_GONE}
+    table made
+    select p.mail from live.p, gone.p -- 42P09
+    select live.p.id from live.p, gone.p p -- 42712
+    delete from live.p where other.live.p.id > 0 and ${IS_GONE} -- 0A000
+    select p from live.p, (select 1) x where ${IS_GONE} -- 0A000`,
+  'aliases that hide a table': `${NAMESAKES}
+    select id from live.p where exists (select from gone.p p where p.mail = live.p.mail)
+    select id from live.p where exists (select from live.p p where p.id = live.p.id + 7)
+    select id from live.p where exists (select from (select 3 as id) p where p.id = live.p.id)
+    select id from live.p where exists (select from generate_series(1, 2) p(id) where p.id = live.p.id)
+    with p as (select 4 as id) select id from live.p where exists (select from p where p.id = live.p.id)
+    select id, (select count(*) from live.p, gone.p a join gone.p b on p.id = 1) from live.p
+    select id, (select max(x.mail) from gone.p, (select p.mail, live.p.id) x where gone.p.mail > live.p.mail) from live.p
+    delete from live.p where exists (select from live.p p where p.id = live.p.id + 7) returning id
+    set search_path = live
+    with p as (select 4 as id) delete from p where exists (select from p where p.id = live.p.id) returning id
+    with p as (select 5 as id) update p set mail = 'x' where id in (table p) returning id
+    with p as (select 50 as id) insert into p table p
+    table p`,
+  'changes of tables that have the same name': `${NAMESAKES}
+    update live.p set mail = p.mail where ${IS_GONE} returning live.p.id, p.*
+    update live.p set mail = gone.p.mail from gone.p where gone.p.n = live.p.id + 6 returning *
+    update kept.p set mail = 'x' where exists (select from gone.p where gone.p.mail = kept.p.mail) returning k
+    delete from live.p where gone.p.mail > '' -- 42P01
+    delete from live.p where ${IS_GONE} returning id
+    delete from live.p where exists (select from kept.p where kept.p.mail = live.p.mail) returning id
+    insert into live.p select n + 20, mail from gone.p where not exists (select from live.p where live.p.mail = gone.p.mail)
+    insert into live.p values (3, 'a'), (4, 'b') on conflict (id) do update set mail = (select max(mail) from kept.p where kept.p.mail < live.p.mail)
+    delete from gone.p using live.p where id = 21 and gone.p.mail = live.p.mail returning n
+    with old as (delete from live.p where id > 24 and ${IS_GONE} returning id) table old
+    table live.p
+    table kept.p`,
   'INSERT with privileges on columns of a distributed table': withColumnGrants('hash (id)'),
   'INSERT with privileges on columns of a replicated table': withColumnGrants('replication'),
   'INSERT with privileges on columns, and a serial key or clauses that need the table': `
