@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestPostgres } from '../wal/testing/postgres.ts';
+import { CONFINED } from './confined.ts';
 import { findStaleValues } from './stale-values.ts';
 import { DROP_COLUMN_VERSIONS } from './upgrade/catalogs.ts';
 
@@ -39,4 +40,30 @@ test('values whose type has lost its version are found, and their repair makes t
   expect(await server.value("select concat(t, m) from t, m where t.one = (1, 'x')::pair")).toBe(
     '("(1,x)","{""(2,y)""}",,3)("(1,x)")',
   );
+});
+
+test("an owner's functions run only as that owner, from whom no policy or privilege hides a value", async () => {
+  await run(`create role app; create schema closed; create sequence runs; grant usage on runs to app;
+    create function who() returns int immutable language plpgsql as 'begin return 0; end';
+    create type closed.address as (town text); create table closed.homes (id int, home closed.address);
+    insert into closed.homes values (1, row('x')); create index on closed.homes (id) where id > who();
+    alter table closed.homes owner to app, enable row level security, force row level security;
+    revoke all on closed.homes from app; revoke temporary on database postgres from public;
+    create or replace function who() returns int immutable language plpgsql as $$ begin
+      if current_user <> 'app' then raise 'runs as %', current_user; end if;
+      begin perform set_config('role', 'none', true); raise 'can leave its role';
+      exception when insufficient_privilege then end;
+      return nextval('public.runs');
+    end $$; ${DROP_COLUMN_VERSIONS}`);
+  expect(await findStaleValues((name) => server.session(name))).toMatchObject([
+    { name: 'closed.homes.home' },
+  ]);
+  expect(await server.value('select is_called from runs')).toBe('true');
+});
+
+test('a confined statement cannot leave a routine behind for the superuser', async () => {
+  await expect(
+    run(`create role author; grant temporary on database postgres to author; ${CONFINED}; set pgorbit.path = '';
+      call pg_temp.confined('author', 'create function pg_temp.indexed(name) returns int return 0')`),
+  ).rejects.toThrow('has created a temporary routine');
 });

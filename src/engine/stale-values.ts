@@ -5,6 +5,7 @@
  */
 import { errnoOf } from '../system/errors.ts';
 import { firstOf } from '../system/first-of.ts';
+import { CONFINED } from './confined.ts';
 import { inEachDatabase } from './each-database.ts';
 import type { Sql } from './sql.ts';
 import { CONTAINED_TYPES } from './upgrade/survey.ts';
@@ -44,10 +45,6 @@ interface Column {
   composites: string[];
 }
 
-/** byteasend() returns its argument as it is stored, without looking into it. */
-const BYTES = `create function pg_temp.bytes_of(anyelement) returns bytea
-  language internal strict as 'byteasend'`;
-
 /**
  * The header of a composite value in hexadecimal: half of the version, the type, the other half, and
  * VersionedDatumOffsetNumber. The version 0 is that of a type without one.
@@ -59,6 +56,35 @@ function versioned(type: string): string {
   return `(?!0{8}${hex}0{8}).{8}${hex}.{8}fcff`;
 }
 
+/**
+ * Puts a row into pg_temp.found if the column has stale values. Planning a query runs the functions in
+ * the table's indexes, so its owner does that. The view, whose creation plans nothing, lets the owner
+ * see all rows. byteasend() returns its argument as it is stored, without looking into it.
+ */
+const sampleOf = ({ table, column, composites }: Column): string => `
+  set local lock_timeout = '2s'; set local session_replication_role = replica; set local constraint_exclusion = off;
+  set local pgorbit.path = 'pg_catalog, pg_temp';
+  create extension if not exists plpgsql; ${CONFINED};
+  create view pg_temp.stored as select ${column} as value from only ${table};
+  create table pg_temp.found ();
+  do $$ declare owner text; begin
+    -- The names may mean something else by now, and byteasend() would take a number for an address.
+    select pg_get_userbyid(relowner) into owner from pg_rewrite r
+      join pg_depend on (classid, objid) = (r.tableoid, r.oid) join pg_class c on (refclassid, refobjid) = (c.tableoid, c.oid)
+      join pg_attribute on (attrelid, attnum) = (c.oid, refobjsubid)
+      where ev_class = 'pg_temp.stored'::regclass and relkind in ('r', 'm') and attlen = -1;
+    if not found then return; end if;
+    create function pg_temp.bytes_of(pg_temp.stored.value%type) returns bytea language internal strict as 'byteasend';
+    create view pg_temp.stale as
+      select from (select pg_temp.bytes_of(value) as bytes from pg_temp.stored
+        where pg_temp.bytes_of(value) is not null limit ${SAMPLE}) sample
+      where encode(substr(bytes, 1, 4096), 'hex') ~ '${composites.map(versioned).join('|')}' limit 1;
+    grant execute on function pg_temp.bytes_of to public;
+    grant select on pg_temp.stale to public;
+    grant insert on pg_temp.found to public;
+    call pg_temp.confined(owner, 'insert into pg_temp.found select from pg_temp.stale');
+  end $$`;
+
 /** Changes nothing, but needs a primary. */
 export const findStaleValues = (open: (database: string) => Sql): Promise<StaleColumn[]> =>
   inEachDatabase(open, staleIn);
@@ -67,17 +93,9 @@ async function staleIn(sql: Sql, database: string): Promise<StaleColumn[]> {
   const found: StaleColumn[] = [];
   for (const one of await sql.query<Column>(COLUMNS, [], LIMIT)) {
     const { table, column, type } = one;
-    await sql.query(
-      `begin; set local lock_timeout = '2s'; set local session_replication_role = replica; ${BYTES}`,
-    );
     const stale = await sql
-      .query(
-        `select from (select pg_temp.bytes_of(${column}) as bytes from only ${table}
-           where pg_temp.bytes_of(${column}) is not null limit ${SAMPLE}) sample
-         where encode(substr(bytes, 1, 4096), 'hex') ~ $1 limit 1`,
-        [one.composites.map(versioned).join('|')],
-        LIMIT,
-      )
+      .query(`begin; ${sampleOf(one)}`, [], LIMIT)
+      .then(() => sql.query('select from pg_temp.found'))
       .catch((error: unknown) => {
         if (!NOT_NOW.test(errnoOf(error) ?? '')) throw error;
         return [];

@@ -62,7 +62,7 @@ export async function createAndLoad(
   await primary.run(
     isSafe
       ? `${set('unlogged')};
-         select set_config('search_path', pg_temp.path_for(rolname, ${quoteLiteral(JSON.stringify(loans))}), true)
+         select set_config('search_path', pg_temp.path_for(rolname::text, ${quoteLiteral(JSON.stringify(loans))}), true)
          from pg_roles where rolname = ${quoteLiteral(owner)} and rolsuper`
       : `create table ${STAGE} (${columns.map((one) => `${one.name} ${one.staged}`).join(', ')});
          grant select on ${STAGE} to ${quoteIdent(owner)}`,
