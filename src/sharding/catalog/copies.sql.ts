@@ -44,7 +44,7 @@ create or replace function pg_catalog.pgxc_computes() returns bool stable langua
 return case when current_setting('${COPY_SETTING}', true) = 'other' and pg_trigger_depth() = 0
   and starts_with(current_query(), '${APPLY}') then not pgxc_is_coordinator() else true end;
 
-create or replace trigger model before truncate on pg_catalog.pgxc_secret
+create or replace trigger model before truncate on pg_catalog.pgxc_former_secret
 when (pgxc_computes()) execute function pgxc_report_row();
 
 create or replace function pg_catalog.pgxc_expression(text, text) returns pg_node_tree strict language internal as 'textcat';
@@ -60,7 +60,7 @@ create or replace function pg_catalog.pgxc_prepare_copies(tables oid[]) returns 
 ${PLPGSQL} set session_replication_role = replica as $$
 declare
   one regclass;
-  condition text := (select tgqual from pg_trigger where tgrelid = 'pgxc_secret'::regclass);
+  condition text := (select tgqual from pg_trigger where tgrelid = 'pgxc_former_secret'::regclass);
 begin
   if not pgxc_is_coordinator() then
     raise insufficient_privilege using message = 'only coordinators can prepare replicated tables';

@@ -54,7 +54,7 @@ begin
   if ${IS_ARMED} then
     return;
   end if;
-  lock pgxc_secret in share update exclusive mode;
+  lock pgxc_former_secret in share update exclusive mode;
   -- The context has more than the line of this function only if something has called the statement.
   -- This one comes first, because the event trigger calls pgxc_arm_guards() again.
   create or replace function pg_catalog.pgxc_check_reader(relation oid) returns bool immutable parallel safe language plpgsql as $check$

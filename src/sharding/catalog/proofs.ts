@@ -14,18 +14,72 @@ import { UpstreamError } from '../../wire/client.ts';
 export const OWN_STATEMENT = '/* pgorbit ';
 const SETTING = 'pgorbit.proof';
 
+/** Backups leave this folder out. */
+const FILE = 'pg_stat_tmp/pgorbit_secret';
+const READ_FILE = `pg_read_file('${FILE}', 0, 72, true)`;
+
+/**
+ * The secret is in a file, because pg_read_all_data can read every table. Each server draws its own.
+ * The lock on a shared catalog keeps two databases from doing so at once, and the error releases it.
+ */
+const SECRET = `
+create or replace function pg_catalog.pgxc_read_secret() returns text security definer
+language plpgsql set search_path = pg_catalog, pg_temp as $$
+declare
+  secret text := ${READ_FILE};
+begin
+  if length(secret) = 72 then
+    return secret;
+  end if;
+  begin
+    lock pg_shseclabel in share update exclusive mode;
+    if length(${READ_FILE}) is distinct from 72 then
+      execute format('copy (select gen_random_uuid()::text || gen_random_uuid()) to %L', current_setting('data_directory') || '/${FILE}');
+    end if;
+    raise 'written';
+  exception when raise_exception then
+    return ${READ_FILE};
+  end;
+end $$;
+revoke all on function pg_catalog.pgxc_read_secret from public;`;
+
+/**
+ * Coordinators take the first row of pgxc_secret, which needs the privilege on its function. In earlier
+ * releases it was a table. That secret stays valid only for the connections that were open when it was
+ * replaced, because a coordinator checks the proof of a connection only once.
+ */
+const VALID_SECRETS = `
+do $$ begin
+  case (select relkind from pg_class where oid = to_regclass('pg_catalog.pgxc_secret'))
+  when 'v' then
+    return;
+  when 'r' then
+    set local lock_timeout = '500ms';
+    alter table pg_catalog.pgxc_secret rename to pgxc_former_secret;
+    execute format('alter table pg_catalog.pgxc_former_secret add replaced timestamptz default %L', clock_timestamp());
+  else
+    create table pg_catalog.pgxc_former_secret (secret text, replaced timestamptz);
+  end case;
+  create view pg_catalog.pgxc_secret as select pgxc_read_secret() as secret
+    union all select secret from pgxc_former_secret
+    where replaced > (select backend_start from pg_stat_get_activity(pg_backend_pid()));
+end $$;
+select pgxc_read_secret() is null;`;
+
 /** For each database of a datanode. It is the first part of a superuser's transaction. */
 export const SET_UP_PROOFS = `
 set local allow_system_table_mods = on;
 set local client_min_messages = warning;
 set local search_path = pg_catalog, pg_temp;
+${SECRET}
+${VALID_SECRETS}
 
-create table if not exists pg_catalog.pgxc_secret as select gen_random_uuid()::text || gen_random_uuid() as secret;
 do $$ begin
   if not has_database_privilege('pgorbit_monitor', current_database(), 'connect') then
     execute format('grant connect on database %I to pgorbit_monitor', current_database());
   end if;
   grant select on pg_catalog.pgxc_secret to pgorbit_monitor;
+  grant execute on function pg_catalog.pgxc_read_secret to pgorbit_monitor;
 exception when undefined_object then null; end $$;
 
 create or replace function pg_catalog.pgxc_is_coordinator() returns bool stable security definer
@@ -53,7 +107,7 @@ export class Proofs {
   async for(node: string, backend: Backend): Promise<string | null> {
     const known = this.#proofs.get(backend);
     if (known !== undefined) return known;
-    // A datanode that has been removed and added again has another secret.
+    // After a failover, a datanode may have another secret.
     for (let attempts = this.#secrets.has(node) ? 2 : 1; attempts > 0; attempts -= 1) {
       if (!this.#secrets.has(node)) this.#secrets.set(node, this.#read(node));
       const secret = await this.#secrets.get(node)!.catch((error: unknown) => {

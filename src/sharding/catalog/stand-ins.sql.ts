@@ -18,6 +18,9 @@ begin
   if not (starts_with(current_query(), '${STAND_IN}') and pgxc_is_coordinator()) then
     raise insufficient_privilege using message = 'only coordinators can call this function';
   end if;
+  if starts_with((pg_identify_object('pg_class'::regclass, relation, 0)).schema, 'pg_') then
+    raise insufficient_privilege using message = 'a system catalog cannot have a stand-in';
+  end if;
   return format('pg_catalog.pgxc_rows_%s_%s', pg_current_xact_id(), relation);
 end $$;
 

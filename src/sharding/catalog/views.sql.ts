@@ -66,11 +66,43 @@ begin
   end if;
 end $$;`;
 
-/** Finds the table with which the query ends. */
-const TABLE = '^(?:[^"]|"[^"]*")* from (?:only )?((?:[^" ]|"[^"]*")+)$';
+const NAME = '(?:"[^"]*")+';
+/** The form of `Part.through.all`. It captures the columns with their casts, ONLY, and the table. */
+const REQUEST = `^select ((?:[^"]|"[^"]*")*) from (only )?(${NAME}[.]${NAME})$`;
+
+/**
+ * Returns the query for a request, of which it takes only the names of a table and of its columns. A
+ * domain that is NOT VALID is read as its base type, as in pgxc_type_of_copy().
+ */
+const QUERY_FOR = `
+create or replace function pg_catalog.pgxc_query_for(request text) returns text
+language plpgsql set search_path = pg_catalog, pg_temp set jit = off as $$
+declare
+  parts text[] := regexp_match(request, '${REQUEST}');
+  relation regclass := parts[3];
+  list text;
+begin
+  perform from pg_identify_object('pg_class'::regclass, relation, 0) where type = 'table' and not starts_with(schema, 'pg_');
+  if not found then
+    raise insufficient_privilege using message = 'only columns of a distributed table can be read for a view';
+  end if;
+  perform pgxc_check_planning(relation);
+  select string_agg(concat(token[1], (
+    with recursive types(id, modifier, is_lost) as (
+      select atttypid, atttypmod, false from pg_attribute where attrelid = relation and attname = (parse_ident(token[1]))[1]::name
+      union all
+      select typbasetype, typtypmod, is_lost or exists (select from pg_constraint where contypid = id and not convalidated)
+      from types join pg_type on oid = id and typtype = 'd')
+    select '::' || format_type(id, modifier) from types join pg_type on oid = id
+    where is_lost and typtype <> 'd' and typnamespace = 'pg_catalog'::regnamespace)), ', ' order by place)
+  into list from regexp_matches(parts[1], '(${NAME})(::)?', 'g') with ordinality as tokens(token, place) where token[2] is not null;
+  return format('select %s from %s%s', coalesce(list, 'null::text'), parts[2], relation);
+end $$;
+revoke all on function pg_catalog.pgxc_query_for from public;`;
 
 /** For each database of a datanode. Being stable, it uses the snapshot of the calling statement. */
 export const SET_UP_VIEWS = `${CHECK_PLANNING}
+${QUERY_FOR}
 
 create or replace function pg_catalog.pgxc_read_all(query text) returns setof record stable security definer
 language plpgsql set search_path = pg_catalog, pg_temp set constraint_exclusion = off as $$
@@ -78,6 +110,5 @@ begin
   if not (starts_with(current_query(), '${READ_ALL}') and pgxc_is_coordinator()) then
     raise insufficient_privilege using message = 'only coordinators can read the tables of a view';
   end if;
-  perform pgxc_check_planning(substring(query from '${TABLE}')::regclass);
-  return query execute '${READ_ALL} ' || query;
+  return query execute '${READ_ALL} ' || pgxc_query_for(query);
 end $$;`;
