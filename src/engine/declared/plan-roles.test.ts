@@ -7,7 +7,8 @@ import { planDeclared, reportOf } from './plan.ts';
 
 interface Case {
   /** The password on the server; absent if the role is missing. */
-  has?: string;
+  has?: string | null;
+  mayLogIn?: false;
   stored?: string[];
   file?: string;
   isNew?: true;
@@ -21,6 +22,10 @@ test.each<[string, Case]>([
   ['one that a person has set stays', { has: 'x', stored: ['a'], warns: true }],
   ['a file overrules it', { has: 'x', stored: ['a'], file: 'a', gets: 'a' }],
   ['a changed file changes the password', { has: 'a', stored: ['a'], file: 'b', gets: 'b' }],
+  ['a removed password does not return', { has: null, stored: ['a'], warns: true }],
+  ['not from a file either', { has: null, stored: ['a'], file: 'a', warns: true }],
+  ['but a new one in the file is set', { has: null, stored: ['a'], file: 'b', gets: 'b' }],
+  ['a role stays locked out', { has: 'a', stored: ['a'], mayLogIn: false, warns: true }],
   ['an existing role keeps its password', { has: 'x', isNew: true }],
   ['also against a file', { has: 'x', file: 'a', isNew: true, warns: true }],
   ['also at the next `up`', { has: 'x', file: 'a', warns: true }],
@@ -29,12 +34,12 @@ test.each<[string, Case]>([
     { has: 'x', stored: ['a'], file: 'a', isNew: true, warns: true },
   ],
   ['an interrupted creation needs nothing more', { has: 'a', stored: ['a'], isNew: true }],
-])('%s', (_, { has, stored = [], file, isNew, gets, warns = false }) => {
+])('%s', (_, { has, mayLogIn = true, stored = [], file, isNew, gets, warns = false }) => {
   const roles = [{ name: 'app', settings: {}, ...(file && { passwordFile: '/file' }) }];
-  const found = [has ?? []].flat().map((password) => ({
+  const found = (has === undefined ? [] : [has]).map((password) => ({
     name: 'app',
-    verifier: formatVerifier(makeVerifier(password)),
-    mayLogIn: true,
+    verifier: password && formatVerifier(makeVerifier(password)),
+    mayLogIn,
     isSuperuser: false,
     inherits: true,
     settings: [],

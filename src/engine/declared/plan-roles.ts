@@ -24,7 +24,8 @@ export interface PasswordPlan {
 
 /**
  * A password that a person has set stays, because the former one may have leaked. Only a
- * `password_file` overrules that, and only for a role whose password pgorbit has known.
+ * `password_file` overrules that, and only for a role whose password pgorbit has known. A
+ * password that a person has removed is replaced only by a new one.
  */
 export function planPassword(
   { name: role, passwordFile }: RoleSpec,
@@ -63,9 +64,13 @@ export function planPassword(
     );
   if (found === undefined) return use(wanted ?? drawPassword());
   if (wanted === undefined) return keep();
-  const isOurs = passwords.length > 0 && (isKnown || verifier === null || fromFile !== undefined);
-  if (isOurs || isValid(wanted)) return use(wanted);
   const command = `pgorbit password --user ${shellWord(role)}`;
+  if (verifier === null && passwords.includes(wanted))
+    return keep({
+      warning: `the password of role ${quoteIdent(role)} was removed, and is not put back; ${fromFile === undefined ? `\`${command} --generate\` sets a new one` : `write a new one into ${passwordFile}, and run \`pgorbit up\``}`,
+    });
+  const isOurs = passwords.length > 0 && (isKnown || fromFile !== undefined);
+  if (isOurs || isValid(wanted)) return use(wanted);
   return keep({
     warning:
       fromFile === undefined
@@ -89,7 +94,9 @@ export function* planRole(spec: RoleSpec, password: PasswordPlan, input: ServerI
       yield { ...shared(`ALTER ROLE ${role}`, why), verifier };
     }
     if (!found.mayLogIn)
-      yield shared(`ALTER ROLE ${role} LOGIN VALID UNTIL 'infinity'`, drift('may not log in'));
+      yield {
+        warning: `role ${role} may not log in, and stays locked out; to admit it, run: ALTER ROLE ${role} LOGIN VALID UNTIL 'infinity'`,
+      };
   }
   if (found?.isSuperuser === true)
     yield { warning: `role ${role} is a superuser and stays one, so no privileges limit it` };
