@@ -155,6 +155,7 @@ test('names stay text, the printed SQL merges, and a test restore is no obstacle
   expect(list.stdout).toContain('订单');
   expect(list.stdout + stdout + stderr).not.toContain('\u001b');
   expect(await ask(`select count(*) from ${name}`)).toBe('0');
+  expect(stdout).not.toMatch(/DROP TABLE .*_before_/);
   await ask(/^To merge.*\n((?: {2}.*\n)+)/m.exec(stdout)![1]!);
   expect(await ask(`select count(*) from ${name}`)).toBe('2');
 });

@@ -93,8 +93,8 @@ export function renderUndone({ database, restored, beside, missing }: Undone): s
       beside.flatMap(({ merge }) => sql(merge)),
     ),
     ...block(
-      'When you no longer need the former rows',
-      beside.flatMap(({ name }) => sql(`DROP TABLE ${name}`)),
+      'A merge can skip rows. Read its warnings, compare again, and until all is right, keep',
+      beside.map(({ name }) => printableSql(name)),
     ),
     ...block(
       'Not brought back',

@@ -30,6 +30,7 @@ interface Present extends Pick<
   | 'forcesPolicies'
   | 'skipsConflicts'
   | 'hasSeveralKeys'
+  | 'triggers'
 > {
   owner: string;
   columns: (Omit<Column, 'former'> & { number: number; type: string; cast: string })[];
@@ -89,6 +90,12 @@ const presentSql = (table: string): string => `
     exists (select from pg_index where indrelid in ${withPartitions('c.oid')} and (indisunique or indisexclusion)
       group by indrelid having count(*) > 1) as "hasSeveralKeys",
     array(select confrelid::regclass from pg_constraint where conrelid = c.oid and contype = 'f') as needs,
+    ${listOf(`select 'trigger ' || quote_ident(tgname) as name, event
+      from pg_trigger join (values (4, 'insert'), (8, 'delete'), (16, 'update')) events(flag, event) on tgtype & flag <> 0
+      where not tgisinternal and tgenabled in ('O', 'A') and tgrelid in ${withPartitions('c.oid')} and (tgrelid = c.oid or tgtype & 1 = 1)
+      union select 'rule ' || quote_ident(rulename), event
+      from pg_rewrite join (values ('2', 'update'), ('3', 'insert'), ('4', 'delete')) events(code, event) on ev_type::text = code
+      where ev_class = c.oid and ev_enabled in ('O', 'A') order by 1`)} as triggers,
     ${listOf(`select attnum as number, quote_ident(attname) as name, format_type(atttypid, atttypmod) as type,
         format_type(atttypid, case atttypid when 'numeric'::regtype then atttypmod else -1 end) as cast,
         attgenerated <> '' as "isGenerated", attidentity = 'a' as "isAlwaysIdentity",

@@ -32,7 +32,11 @@ export interface Pair {
   /** Whether it has unique indexes, and nothing that rules out ON CONFLICT. */
   skipsConflicts: boolean;
   hasSeveralKeys: boolean;
+  /** Its enabled triggers and rules, and the row triggers of its partitions. `name` begins with the kind. */
+  triggers: { name: string; event: Event }[];
 }
+
+type Event = 'insert' | 'update' | 'delete';
 
 type Value = Pick<Column, 'name' | 'former'>;
 
@@ -163,6 +167,42 @@ function warnings(pair: Pair): string[] {
   return hasKey || pair.skipsConflicts ? [leftOut, added] : [added];
 }
 
+/** Counts the other former rows that are not back at the end, which warnings() does not cover. */
+function skipped(pair: Pair, inserts: boolean): string[] {
+  const { table, beside, columns, dropped } = pair;
+  const isUpdate = pair.kinds.includes('update');
+  const absent = `former rows are not in ${table}: they were changed or deleted, and are skipped. Keep ${beside}`;
+  if (pair.key.length === 0) {
+    if (inserts && pair.skipsConflicts && dropped.length === 0) return [];
+    const filled = dropped.map((one) => ({
+      ...one,
+      isGenerated: false,
+      isAlwaysIdentity: false,
+      sequence: null,
+    }));
+    return [warnOf(lacking({ ...pair, columns: [...columns, ...filled] }, ''), absent)];
+  }
+  const values = [...((inserts || isUpdate) && !wasEmptied(pair) ? columns : []), ...dropped];
+  const differing = warnOf(
+    `${living(pair)} JOIN ${beside} b ON ${sameKey(pair)}\n  WHERE ${asText(now(values))} <> ${asText(before(values))}`,
+    `rows of ${table} do not have their former values, because a later statement or a trigger has written them. Keep ${beside}`,
+  );
+  return [
+    ...(isUpdate && !inserts ? [warnOf(lacking(pair, ''), absent)] : []),
+    ...(values.length > 0 ? [differing] : []),
+  ];
+}
+
+function triggerRemarks({ table, triggers }: Pair, events: Record<Event, boolean>): string[] {
+  const names = new Set(triggers.filter(({ event }) => events[event]).map(({ name }) => name));
+  if (names.size === 0) return [];
+  return [
+    // A line break in a name would end the comment.
+    `WARNING: On ${table}, this fires ${[...names].join(', ')}.`.replaceAll(/\p{C}/gu, '?'),
+    'That can change these rows and other tables. To avoid it, use ALTER TABLE with DISABLE after BEGIN, and with ENABLE before COMMIT.',
+  ];
+}
+
 /** Fails if a new row has a former one's key: the rows that referred to that would become its own. */
 function guard(pair: Pair): string[] {
   const { table, beside, columns } = pair;
@@ -198,10 +238,16 @@ export function mergeSql(pair: Pair, referenced: Pair[]): string | null {
     ...(wasEmptied(pair) ? advance(pair) : []),
   ];
   if (statements.length === 0) return null;
+  statements.push(...skipped(pair, inserts.length > 0));
   statements.unshift(...referenced.flatMap(guard));
   if (pair.forcesPolicies) statements.unshift('SET LOCAL row_security = off');
   const addsRows = inserts.length > 0 || (reverts.length > 0 && !hasKey);
   const remarks = [
+    ...triggerRemarks(pair, {
+      insert: addsRows,
+      update: dropped.length > 0 || (reverts.length > 0 && hasKey),
+      delete: reverts.length > 0 && !hasKey,
+    }),
     addsRows && 'This adds the missing rows, also those that were deleted on purpose since.',
     addsRows && pair.skipsConflicts && 'A row whose unique value is in use is left out.',
     addsRows &&
@@ -219,8 +265,6 @@ export function mergeSql(pair: Pair, referenced: Pair[]): string | null {
   ];
   return [
     ...remarks.filter((remark) => remark !== false).map((remark) => `-- ${remark}`),
-    ...(statements.length > 1 ? ['BEGIN', ...statements, 'COMMIT'] : statements).map(
-      (one) => `${one};`,
-    ),
+    ...['BEGIN', ...statements, 'COMMIT'].map((one) => `${one};`),
   ].join('\n');
 }

@@ -379,6 +379,49 @@ function livingTables(scenes: Scenes): void {
       expect(await clashing.rows(name)).toEqual(['(1,1)', '(2,2)']);
   });
 
+  const reacting = scenes.add(
+    'reacting',
+    `create table users (id int primary key) partition by list (id); create table rest partition of users default;
+    create table profiles (id int primary key references users on delete cascade, credits int);
+    create function welcome() returns trigger language plpgsql as 'begin insert into profiles values (new.id); return null; end';
+    create trigger "sign\nup" after insert on rest for each row execute function welcome();
+    create trigger unused after insert on users execute function welcome(); alter table users disable trigger unused;
+    create trigger emptied after truncate on users execute function welcome();
+    insert into users values (1), (2), (3); update profiles set credits = 50;
+    create table goods (id int primary key, price int, stock int); insert into goods select n, n, 9 from generate_series(1, 5) n;
+    create table loose as table goods; create table keyed as table goods; alter table keyed add primary key (id)`,
+  );
+  const warningsOf = ({ beside }: Undone): Promise<string[]> =>
+    reacting.warningsOf(beside.map((one) => one.merge).join('\n'));
+
+  test('a merge names its triggers, and counts the rows that they have displaced', async () => {
+    const undone = await reacting.undo(
+      await reacting.mistake('delete from users', ['delete', 'users'], ['delete', 'profiles']),
+    );
+    expect(undone.beside[0]!.merge).toContain('On public.users, this fires trigger "sign?up".\n');
+    expect(undone.beside[1]!.merge).not.toContain('fires');
+    expect(await warningsOf(undone)).toEqual([
+      expect.stringMatching(/^3 rows of public.profiles do not have their former values/),
+    ]);
+  });
+
+  test('the merge of an UPDATE or a dropped column counts the rows that it skips', async () => {
+    const mistake = await reacting.mistake(
+      'update goods set price = 0; alter table keyed drop price; alter table loose drop price',
+      ['update', 'goods'],
+      ['drop-column', 'keyed', 'price'],
+      ['drop-column', 'loose', 'price'],
+    );
+    await reacting.run(`update goods set stock = 8 where id < 3; update goods set id = 6 where id = 5;
+      alter table keyed add price int default 1; update loose set stock = 8 where id < 4`);
+    expect((await warningsOf(await reacting.undo(mistake))).sort()).toEqual([
+      expect.stringMatching(/^1 former rows are not in public.goods/),
+      expect.stringMatching(/^2 rows of public.goods do not have/),
+      expect.stringMatching(/^3 former rows are not in public.loose/),
+      expect.stringMatching(/^4 rows of public.keyed do not have/),
+    ]);
+  });
+
   test('dropped columns are added again, also without their type or a key', async () => {
     const mistake = await live.mistake(
       'drop type e cascade; alter table narrow drop "V"; alter table bare drop "V"',
