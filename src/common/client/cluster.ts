@@ -204,6 +204,23 @@ export class Cluster {
     return client.call(name, request, { by: this.#by, ...options });
   }
 
+  /** The agents on other machines. */
+  get remote(): readonly AgentAddress[] {
+    return this.file.remote;
+  }
+
+  /** Asks an agent who it is, which every host may do. Null if it does not answer. */
+  async ping(
+    agent: AgentAddress,
+    options: CallOptions,
+  ): Promise<Calls['GET /v1/ping']['answer'] | null> {
+    const known = this.#clients.get(agent.host);
+    const client = known ?? new RpcClient(agent, this.#identity);
+    const answer = await client.call('GET /v1/ping', {}, options).catch(() => null);
+    if (known === undefined) client.close();
+    return answer;
+  }
+
   /** The hosts of all known agents, on this machine and on others. */
   get hosts(): string[] {
     return [...this.#clients.keys()];

@@ -13,6 +13,7 @@ import type { CallOptions } from '../../common/rpc/client.ts';
 import { SECRETS } from '../../contract/documents.ts';
 import { decodeText } from '../../contract/format.ts';
 import type { AgentConfig } from '../../contract/home.ts';
+import type { AgentAddress } from '../../model/agents.ts';
 import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 import { hasCode } from '../../system/errors.ts';
@@ -58,7 +59,11 @@ export class HostView extends Cluster {
 
   /** The other hosts, which this machine has no right to ask. */
   get others(): string[] {
-    return this.#config.agents.map(({ host }) => host).filter((host) => host !== this.#config.host);
+    return this.remote.map(({ host }) => host);
+  }
+
+  override get remote(): AgentAddress[] {
+    return this.#config.agents.filter(({ host }) => host !== this.#config.host);
   }
 
   get authoritiesFile(): string {
@@ -66,8 +71,8 @@ export class HostView extends Cluster {
   }
 
   /** The status that the leading agent has sent last, which is a few seconds old at most. */
-  override async status(): Promise<StatusDocument> {
-    const { status } = await this.#here((here) => here.status !== null);
+  override async status({ signal }: CallOptions = {}): Promise<StatusDocument> {
+    const { status } = await this.#here((here) => here.status !== null, signal);
     if (status === undefined) throw await this.#refusal();
     if (status === null) throw leaderless();
     return status;
@@ -100,8 +105,9 @@ export class HostView extends Cluster {
 
   async #here(
     isEnough?: Parameters<typeof askOwnAgent>[2],
+    signal = this.#control.signal,
   ): Promise<Calls['GET /v1/here']['answer']> {
-    const here = await askOwnAgent(this.#control, this.#config, isEnough);
+    const here = await askOwnAgent({ ...this.#control, signal }, this.#config, isEnough);
     if (here === null) throw await this.#refusal();
     return here;
   }

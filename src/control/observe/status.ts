@@ -23,31 +23,116 @@ import { activityOf } from '../../system/activity.ts';
 import { HostView } from './host-view.ts';
 import { degradedIf, healthOf, reason } from '../../model/health.ts';
 import { judged } from '../../decide/health/reasons.ts';
+import { askOwnAgent, ownAgents } from '../../common/client/joined.ts';
+import type { Calls } from '../../common/api/calls.ts';
+import { mayLackMajority, nextStepWithoutLeader } from '../../decide/cluster/no-majority.ts';
+import { sleep } from '../../system/lifecycle.ts';
 
 /** How long an agent on another machine may take to say that it runs. */
 const PING_MS = 1_500;
+/** A status that takes longer than this may be waiting for a majority that does not exist. */
+const USUAL_MS = 300;
+/** How long the agents that answer get to show that one of them leads after all. */
+const SECOND_OPINION_MS = 1_500;
+const POLL_MS = 100;
 
-/** Throws the errors of Cluster.call(), except `agent-unreachable`. */
+/** Throws the errors of Cluster.call(); `agent-unreachable` only for a HostView. */
 export async function readStatus(control: Control, cluster: Cluster): Promise<StatusDocument> {
-  const { home, signal, timeoutMs } = control;
-  if (cluster instanceof HostView) return cluster.status();
-  if (await isLeaderless(home, cluster.file)) return readLocalStatus(control, cluster);
-  const options = timeoutMs === undefined ? { signal } : { signal, timeoutMs };
-  return cluster.status(options).catch((error: unknown) => {
-    if (!hasCode(error, 'agent-unreachable')) throw error;
-    return readLocalStatus(control, cluster);
-  });
+  const { home, timeoutMs } = control;
+  const isView = cluster instanceof HostView;
+  if (!isView && (await isLeaderless(home, cluster.file))) return readLocalStatus(control, cluster);
+  control.signal.throwIfAborted();
+  const ending = new AbortController();
+  const { signal } = ending;
+  const interrupt = (): void => ending.abort(control.signal.reason);
+  control.signal.addEventListener('abort', interrupt);
+  const asked = cluster
+    .status(timeoutMs === undefined ? { signal } : { signal, timeoutMs })
+    .catch((error: unknown) => {
+      if (isView || !hasCode(error, 'agent-unreachable')) throw error;
+      return readLocalStatus({ ...control, signal }, cluster);
+    });
+  try {
+    // If this machine can't be examined, the agents may still answer.
+    const alone = awaitMinority({ ...control, signal }, cluster).catch(() => asked);
+    return await Promise.race([asked, alone]);
+  } finally {
+    control.signal.removeEventListener('abort', interrupt);
+    ending.abort();
+  }
+}
+
+/**
+ * Agents hold a call while they wait for an election, and a lost machine lets it time out. This
+ * resolves once too few hosts answer for an election, and otherwise runs until the signal aborts.
+ */
+async function awaitMinority(control: Control, cluster: Cluster): Promise<StatusDocument> {
+  const { signal } = control;
+  for (;;) {
+    await sleep(USUAL_MS, signal);
+    signal.throwIfAborted();
+    const agents = await readAgents(control, cluster);
+    signal.throwIfAborted();
+    const answering = agents.filter(({ pid }) => pid !== null);
+    if (!mayLackMajority(agents.length - answering.length, agents.length)) continue;
+    // The silent hosts may have no vote, or be cut off only from this machine.
+    const [local, isLed] = await Promise.all([
+      describe(control, cluster, agents),
+      knowsLeader(control, cluster, answering),
+    ]);
+    signal.throwIfAborted();
+    if (!isLed) return local;
+  }
+}
+
+async function knowsLeader(
+  control: Control,
+  cluster: Cluster,
+  answering: readonly AgentStatus[],
+): Promise<boolean> {
+  const { signal } = control;
+  // An agent notices the loss of the leading one only after some seconds.
+  const end = performance.now() + SECOND_OPINION_MS;
+  for (
+    let here = await askHere(control, cluster);
+    here?.status !== undefined;
+    here = await askHere(control, cluster)
+  ) {
+    if (here.status === null || performance.now() > end) return here.status !== null;
+    await sleep(POLL_MS, signal);
+  }
+  const options = { signal, timeoutMs: SECOND_OPINION_MS };
+  return Promise.any(
+    answering.map(({ host }) => cluster.callHost(host, 'GET /v1/status', {}, options)),
+  ).then(
+    () => true,
+    () => false,
+  );
+}
+
+/** What the first agent of this machine that answers knows. */
+async function askHere(
+  control: Control,
+  { name }: Cluster,
+): Promise<Calls['GET /v1/here']['answer'] | null> {
+  const own = await ownAgents(control.home, name).catch(() => []);
+  for (const config of own) {
+    const here = await askOwnAgent(control, config, () => true).catch(() => null);
+    if (here !== null) return here;
+  }
+  return null;
 }
 
 /** What can be seen without a leading agent. */
-export async function readLocalStatus(
-  { home, signal }: Control,
+export const readLocalStatus = async (
+  control: Control,
   cluster: Cluster,
-): Promise<StatusDocument> {
+): Promise<StatusDocument> => describe(control, cluster, await readAgents(control, cluster));
+
+async function readAgents({ home, signal }: Control, cluster: Cluster): Promise<AgentStatus[]> {
   const { file } = cluster;
-  const applied = await readApplied(home, file.cluster);
   // In a small cluster all hosts vote. Otherwise assume that the founding hosts are still voters.
-  const allVote = file.agents.length + file.remote.length <= CONTROL_HOSTS;
+  const allVote = file.agents.length + cluster.remote.length <= CONTROL_HOSTS;
   const isVoter = (host: string): boolean => allVote || file.founders.includes(host);
   const agents = await Promise.all(
     file.agents.map(async (agent): Promise<AgentStatus> => {
@@ -63,15 +148,25 @@ export async function readLocalStatus(
       };
     }),
   );
-  const remote = file.remote.map(async ({ host, address, port }): Promise<AgentStatus> => {
-    const { pid = null, release = null } = await cluster
-      .callHost(host, 'GET /v1/ping', {}, { signal, timeoutMs: PING_MS })
-      .catch(() => ({}) as Partial<AgentStatus>);
+  const remote = cluster.remote.map(async ({ host, address, port }): Promise<AgentStatus> => {
+    const { pid = null, release = null } =
+      (await cluster.ping({ host, address, port }, { signal, timeoutMs: PING_MS })) ?? {};
     const state = pid === null ? 'unreachable' : 'follower';
     return { host, address, port, pid, state, voter: isVoter(host), release };
   });
-  agents.push(...(await Promise.all(remote)));
-  const spec = applied?.spec ?? null;
+  return [...agents, ...(await Promise.all(remote))];
+}
+
+async function describe(
+  control: Control,
+  cluster: Cluster,
+  agents: AgentStatus[],
+): Promise<StatusDocument> {
+  const { home } = control;
+  const file = { ...cluster.file, remote: [...cluster.remote] };
+  // Another machine may have changed the manifest since this one applied it.
+  const here = file.remote.length === 0 ? null : await askHere(control, cluster);
+  const spec = here?.document?.spec ?? (await readApplied(home, file.cluster))?.spec ?? null;
   const groups =
     spec === null
       ? []
@@ -100,10 +195,11 @@ async function readGroup(
   const primary =
     members.find((member) => member.role === 'primary' && member.pid !== null) ?? null;
   const alive = agents.filter((agent) => agent.pid !== null).length;
+  const verb = file.remote.length === 0 ? 'run' : 'answer';
   const deciding =
     alive === 0
-      ? 'no agent runs'
-      : `${alive} of ${agents.length} agents ${alive === 1 ? 'runs' : 'run'}, and none leads`;
+      ? `no agent ${verb}s`
+      : `${alive} of ${agents.length} agents ${verb}${alive === 1 ? 's' : ''}, and none leads`;
   const alone = primary === null && traitsOf(group).needsLease && group.withoutMajority === 'stop';
   const watched = !members.some((member) => member.pid !== null)
     ? 'no member runs on this machine'
@@ -118,10 +214,15 @@ async function readGroup(
     file.remote.length === 0
       ? ''
       : "; unless a member runs on this machine, its role is the manifest's and may be outdated";
-  const mend =
-    alive < agents.length
-      ? '`pgorbit up` starts the agents'
-      : "look at the agents' disks and at the network between them";
+  const mend = nextStepWithoutLeader(
+    spec,
+    group,
+    agents.map(({ host, pid }) => ({
+      host,
+      isHere: file.agents.some((one) => one.host === host),
+      answers: pid !== null,
+    })),
+  );
   const why = reason('no-leader', '', { detail: `${deciding}: ${watched}${roles}; ${mend}` });
   return {
     name: group.name,
