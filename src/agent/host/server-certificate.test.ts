@@ -52,7 +52,7 @@ it('issues a certificate that is valid for a server at the address, but not for 
   address = 'h1';
   await servers.renew();
   const named = new X509Certificate(servers.current!.cert).toLegacyObject();
-  expect(checkAgent('h1', named)?.message).toContain('not that of the agent');
+  expect(checkAgent('h1', named, servers.current!)?.message).toContain('not that of the agent');
 });
 
 it('renews the certificate when the address or the authority changes, and not on every check', async () => {

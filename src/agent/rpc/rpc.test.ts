@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
 import { Agent, request as httpsRequest } from 'node:https';
 import { connect, createServer as createTcpServer, type Socket } from 'node:net';
-import { connect as tlsConnect, createSecureContext, type TLSSocket } from 'node:tls';
+import { connect as tlsConnect, type TLSSocket } from 'node:tls';
 import { beforeAll, expect, it, onTestFinished } from 'vitest';
 import { PgorbitError } from '../../system/errors.ts';
 import { type Log, silentLog } from '../../system/log.ts';
@@ -12,6 +12,9 @@ import {
   certifySite,
   fingerprintOf,
   type Identity,
+  authorityFrom,
+  inheritAuthority,
+  issueHost,
 } from '../../common/identity/ca.ts';
 import { makeKey, makeRequest, publicKeyOf } from '../../common/identity/request.ts';
 import type { Token } from '../../common/identity/token.ts';
@@ -40,7 +43,8 @@ let site: Identity;
 let authority: Authority;
 beforeAll(async () => {
   const ours = await testCluster('ours');
-  const theirs = await testCluster('theirs');
+  // It has the same id, so that only the signature tells the two apart.
+  const theirs = await testCluster('ours');
   h1 = await ours.host('h1');
   h2 = await ours.host('h2');
   admin = ours.admin;
@@ -549,7 +553,7 @@ it('refuses a stream from another site, because streams carry Raft messages', as
   const open = (identity: Identity): Promise<unknown> =>
     openStream(
       { address: '127.0.0.1', port: server.port, host: 'h1' },
-      createSecureContext({ ...identity, minVersion: 'TLSv1.3' }),
+      identity,
       AbortSignal.timeout(60_000),
     );
   await expect(open(site)).rejects.toThrow(/404/);
@@ -745,4 +749,22 @@ it('answers only one request on each unauthenticated connection', async () => {
   socket.on('error', () => {}).resume();
   await once(socket, 'close');
   expect(asked).toBe(1);
+});
+
+it('keeps a cluster apart from the one that has inherited its authority', async () => {
+  const { cert, key } = await inheritAuthority(authority, 'heir');
+  const heir = await issueHost(authorityFrom(cert, key), {
+    host: 'h1',
+    address: '127.0.0.1',
+    control: true,
+  });
+  const { port } = await serve({ 'GET /v1/ping': async () => ping }, { identity: heir });
+  const ask = (identity: Identity): Promise<unknown> =>
+    client(port, identity).call('GET /v1/ping', {});
+  expect(await ask({ ...heir, ca: authority.cert })).toEqual(ping);
+  await expect(ask(admin)).rejects.toMatchObject({
+    cause: { message: 'the certificate is that of another cluster' },
+  });
+  // The clients of earlier releases do not check that.
+  expect(await rawCall({ port, ...admin })).toMatch(/ECONNRESET|EPIPE/);
 });

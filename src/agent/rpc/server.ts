@@ -14,7 +14,7 @@ import type { PeerCertificate, TLSSocket } from 'node:tls';
 import type * as z from 'zod';
 import { PgorbitError, toReport, hasCode } from '../../system/errors.ts';
 import type { Log } from '../../system/log.ts';
-import { loginOn, commonName, type Identity } from '../../common/identity/ca.ts';
+import { loginOn, commonName, isOfSameCluster, type Identity } from '../../common/identity/ca.ts';
 import { listenError } from '../../common/checks/ports.ts';
 import { fingerprintOn, type IsRevoked } from '../../common/rpc/client.ts';
 import {
@@ -175,15 +175,16 @@ export async function startRpcServer(options: RpcServerOptions): Promise<RpcServ
   server.prependListener('secureConnection', (socket) => {
     const shown = shownOn(socket);
     if (shown === null && !hasCertificate(socket)) return;
-    const why = !socket.authorized
-      ? 'its certificate was not issued by this cluster'
-      : shown === null
-        ? 'its certificate has no name'
-        : isRevoked(shown)
-          ? 'its certificate is that of a host that was removed'
-          : connections.identify(socket, shown.name)
-            ? null
-            : 'this caller has too many connections';
+    const why =
+      !socket.authorized || !isOfSameCluster(options.identity, certificateOf(socket))
+        ? 'its certificate was not issued by this cluster'
+        : shown === null
+          ? 'its certificate has no name'
+          : isRevoked(shown)
+            ? 'its certificate is that of a host that was removed'
+            : connections.identify(socket, shown.name)
+              ? null
+              : 'this caller has too many connections';
     if (why === null) return;
     options.log.debug(
       { why, caller: shown?.name, peer: socket.remoteAddress },

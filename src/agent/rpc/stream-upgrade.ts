@@ -6,8 +6,8 @@ import { request as httpsRequest, type RequestOptions } from 'node:https';
 import { STATUS_CODES, type IncomingMessage } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import type { PeerCertificate, SecureContext } from 'node:tls';
-import { checkAgent } from '../../common/identity/ca.ts';
-import type { RpcTarget } from '../../common/rpc/client.ts';
+import { checkAgent, type Identity } from '../../common/identity/ca.ts';
+import { contextOf, type RpcTarget } from '../../common/rpc/client.ts';
 import { VERSIONS } from '../../contract/versions.ts';
 import { lookupHost } from '../../system/addresses.ts';
 
@@ -88,12 +88,11 @@ function dial({ address: host, port }: RpcTarget, signal: AbortSignal): Promise<
 
 /**
  * Opens a stream to an agent.
- * @param context contains the caller's certificate and the cluster's authority
  * @throws Error with the reason for the failure; the signal's reason when it aborts
  */
 export async function openStream(
   target: RpcTarget,
-  context: SecureContext,
+  identity: Identity,
   signal: AbortSignal,
 ): Promise<Upgraded> {
   const connected = await dial(target, signal);
@@ -107,10 +106,10 @@ export async function openStream(
       port: target.port,
       path: STREAM_PATH,
       headers: { connection: 'Upgrade', upgrade: STREAM_PROTOCOL },
-      secureContext: context,
+      secureContext: contextOf(identity),
       servername: target.host,
       checkServerIdentity: (_name: string, certificate: PeerCertificate) =>
-        checkAgent(target.host, certificate),
+        checkAgent(target.host, certificate, identity),
       signal,
     };
     const request = httpsRequest(options);

@@ -11,7 +11,6 @@ import { AgentStreams } from './streams.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { listenOnLoopback } from '../../system/testing/fixtures.ts';
 import { rawCall } from '../testing/raw-call.ts';
-import { contextOf } from '../../common/rpc/client.ts';
 import type { ReportRequest } from '../../contract/reports.ts';
 
 let identities: Record<string, Identity>;
@@ -27,7 +26,8 @@ beforeAll(async () => {
     member: await ours.host('member', false),
   };
   admin = ours.admin;
-  stranger = await (await testCluster('theirs')).host('h1');
+  // It has the same id, so that only the signature tells the two apart.
+  stranger = await (await testCluster('ours')).host('h1');
 });
 
 /** A TCP relay in front of an agent. It can drop bytes, and cut and count connections. */
@@ -180,7 +180,7 @@ async function agents(
 /** Opens a stream without AgentStreams, and expects the agent of `host` to answer. */
 async function streamTo({ server }: Node, as = identities['h1']!, host = 'h2'): Promise<Socket> {
   const target = { host, address: '127.0.0.1', port: server.port };
-  const { socket } = await openStream(target, contextOf(as), new AbortController().signal);
+  const { socket } = await openStream(target, as, new AbortController().signal);
   onTestFinished(() => void socket.destroy());
   return socket;
 }

@@ -5,7 +5,7 @@
  * When only one side has noticed a loss, there can be two connections for a moment; the newer one
  * is then used.
  */
-import type { SecureContext, TLSSocket } from 'node:tls';
+import type { TLSSocket } from 'node:tls';
 import type { RaftTransport } from '../../consensus/raft-store.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
@@ -13,12 +13,7 @@ import { ADMIN, isControlHost, type Identity } from '../../common/identity/ca.ts
 import type { StatusDocument } from '../../model/api.ts';
 import type { Point } from '../../model/history.ts';
 import type { ReportAnswer } from '../status/reporter.ts';
-import {
-  contextOf,
-  fingerprintOn,
-  type IsRevoked,
-  type RpcTarget,
-} from '../../common/rpc/client.ts';
+import { fingerprintOn, type IsRevoked, type RpcTarget } from '../../common/rpc/client.ts';
 import { StreamConnection } from './stream-connection.ts';
 import { FROM_CONTROL_HOSTS, type Item } from './stream-items.ts';
 import { Outbox } from './stream-outbox.ts';
@@ -94,7 +89,7 @@ interface Peer {
 export class AgentStreams implements RaftTransport {
   readonly #options: StreamsOptions;
   readonly #peers = new Map<string, Peer>();
-  #context: SecureContext;
+  #identity: Identity;
   /** Whether this host has the certificate of a control host. */
   #control: boolean;
   readonly #life: Lifecycle;
@@ -110,7 +105,7 @@ export class AgentStreams implements RaftTransport {
 
   constructor(options: StreamsOptions) {
     this.#options = options;
-    this.#context = contextOf(options.identity);
+    this.#identity = options.identity;
     this.#control = isControlHost(options.identity.cert);
     this.#life = this.#newLife();
     this.setPeers(options.peers);
@@ -142,7 +137,7 @@ export class AgentStreams implements RaftTransport {
   identify(identity: Identity): void {
     const before = this.#control;
     this.#control = isControlHost(identity.cert);
-    this.#context = contextOf(identity);
+    this.#identity = identity;
     if (before || !this.#control) return;
     for (const { connection } of this.#peers.values())
       connection?.close('this host has become a control host');
@@ -335,7 +330,7 @@ export class AgentStreams implements RaftTransport {
     );
     signal.addEventListener('abort', stop, { once: true });
     try {
-      return await openStream(target, this.#context, ending.signal);
+      return await openStream(target, this.#identity, ending.signal);
     } finally {
       clearTimeout(timer);
       signal.removeEventListener('abort', stop);

@@ -10,6 +10,7 @@ import { createHash, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import { checkServerIdentity, type PeerCertificate } from 'node:tls';
 import { PgorbitError } from '../../system/errors.ts';
+import { LastResult } from '../../system/same.ts';
 import { sign, type AltName, type Draft } from './signer.ts';
 import { makeKey, publicKeyOf } from './request.ts';
 
@@ -49,6 +50,7 @@ const LEAF_YEARS = 1;
  * differ.
  */
 const BACKDATE_MS = 60 * 60 * 1000;
+const URN_PREFIX = 'urn:pgorbit:cluster:';
 const NAME_PREFIX = 'pgorbit cluster ';
 
 /**
@@ -68,6 +70,41 @@ export async function createAuthority(clusterId: string, mark?: string): Promise
   // Format the certificate exactly as trusted() does. Coordinators restart if this text changes.
   return { clusterId, cert: `${cert}\n`, key };
 }
+
+/**
+ * The authority of a cluster that takes the place of another. It has the same name and key, so that
+ * PostgreSQL's clients verify its servers with the file that they have. Its certificates name the
+ * new cluster, by which the agents of the two refuse each other (isOfSameCluster()).
+ */
+export async function inheritAuthority(
+  { cert, key }: Authority,
+  clusterId: string,
+): Promise<Authority> {
+  const own = await sign({
+    name: commonName(cert),
+    names: [{ type: 'url', value: `${URN_PREFIX}${clusterId}` }],
+    use: 'authority',
+    issuer: { key },
+    ...validFor(AUTHORITY_YEARS),
+  });
+  return { clusterId, cert: `${own}\n`, key };
+}
+
+const clusterAmong = (altNames = ''): string | undefined =>
+  altNames
+    .split(', ')
+    .find((name) => name.startsWith(`URI:${URN_PREFIX}`))
+    ?.split(URN_PREFIX)[1];
+
+const lastCluster = new LastResult<string | undefined>();
+const clusterOn = (cert: string): string | undefined =>
+  lastCluster.of([cert], () => clusterAmong(new X509Certificate(cert).subjectAltName));
+
+/** Whether the same cluster has issued the certificates at both ends of a connection. */
+export const isOfSameCluster = (
+  own: Pick<Identity, 'cert'>,
+  peer: PeerCertificate | null,
+): boolean => clusterOn(own.cert) === clusterAmong(peer?.subjectaltname);
 
 export interface CertifiedHost {
   host: string;
@@ -205,7 +242,13 @@ export const hostOfServers = (name: string): string | null =>
  * Like checkServerIdentity() of node:tls, for the certificate of an agent. It also compares the
  * common name, because the certificate of the host's PostgreSQL servers names the same address.
  */
-export function checkAgent(host: string, certificate: PeerCertificate): Error | undefined {
+export function checkAgent(
+  host: string,
+  certificate: PeerCertificate,
+  own: Pick<Identity, 'cert'>,
+): Error | undefined {
+  if (!isOfSameCluster(own, certificate))
+    return new Error('the certificate is that of another cluster');
   const error = checkServerIdentity(host, certificate);
   if (error !== undefined || certificate.subject.CN === host) return error;
   return new Error(`the certificate is not that of the agent of ${host}`);
@@ -234,7 +277,7 @@ export function issuerOf({ ca, cert }: Identity): string | undefined {
 
 /**
  * Restores an Authority from its certificate and key, both PEM. The cluster's id is part of the
- * certificate's name.
+ * certificate's name, unless the authority is inherited.
  */
 export function authorityFrom(cert: string, key: string): Authority {
   const name = commonName(cert);
@@ -243,7 +286,7 @@ export function authorityFrom(cert: string, key: string): Authority {
       'other-cluster',
       `The certificate of "${name}" is not one of a pgorbit cluster.`,
     );
-  return { clusterId: name.slice(NAME_PREFIX.length).split(' ')[0]!, cert, key };
+  return { clusterId: clusterOn(cert) ?? name.slice(NAME_PREFIX.length).split(' ')[0]!, cert, key };
 }
 
 /** The common name of a PEM certificate, or "". */
@@ -260,10 +303,7 @@ function certify(
   publicKey: string,
   unit?: string,
 ): Promise<string> {
-  const names: AltName[] = [
-    ...own,
-    { type: 'url', value: `urn:pgorbit:cluster:${issuer.clusterId}` },
-  ];
+  const names: AltName[] = [...own, { type: 'url', value: `${URN_PREFIX}${issuer.clusterId}` }];
   return sign({ name, unit, names, use, issuer, publicKey, ...validFor(LEAF_YEARS) });
 }
 

@@ -12,6 +12,7 @@ function extensionsOf({ use, names }: Draft): x509.Extension[] {
     return [
       new x509.BasicConstraintsExtension(true, 0, true),
       new x509.KeyUsagesExtension(keyCertSign | cRLSign, true),
+      ...(names.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(names)]),
     ];
   const named = new x509.SubjectAlternativeNameExtension(names);
   if (use === 'any') return [new x509.BasicConstraintsExtension(true, undefined, true), named];

@@ -115,7 +115,7 @@ export class RpcClient {
       checkServerIdentity: (_name: string, certificate: PeerCertificate) =>
         this.#isRevoked?.({ fingerprint: fingerprintOn(certificate), name: target.host })
           ? new Error('its certificate is that of a machine that was replaced')
-          : checkAgent(target.host, certificate),
+          : checkAgent(target.host, certificate, this.#identity),
     });
   }
 
