@@ -131,15 +131,31 @@ describe('a quorum group whose majority is lost', () => {
   });
 
   test('the remaining primary continues alone on a new timeline', async () => {
+    await cluster.must('add', 'database', 'shop');
     await lose('h2', 'h3');
     expect(await cluster.must('promote', 'n1', '--as', 'saved', '--force')).toMatchObject({
       cluster: 'saved',
+      leftBehind: ['the declarations of roles and databases'],
       recoveryPoint: { timeline: 1 },
     });
     await ask('saved', 'insert into t values (3)');
     expect(await ask('saved', 'select count(*) from t')).toBe('3');
     expect(await ask('saved', 'select timeline_id from pg_control_checkpoint()')).toBe('2');
     await returned('n1', 'n2', '2');
+  });
+
+  test("the remaining primary takes the cluster's place, and can replace the inherited credentials", async () => {
+    await lose('h2', 'h3');
+    await cluster.must('promote', 'n1', '--as', 'saved', '--force', '--take-over', '--yes');
+    expect(await runningAgent(agentDir(cluster.home, 'old', 'h1'))).toBeNull();
+    expect(await cluster.must('status')).toMatchObject({
+      cluster: 'saved',
+      agents: [{ port: cluster.firstPort }],
+    });
+    const inherited = await cluster.must('ca');
+    await cluster.must('rotate', 'credentials');
+    expect(await cluster.must('ca')).not.toEqual(inherited);
+    expect(await ask('saved', 'insert into t values (3); select count(*) from t')).toBe('3');
   });
 
   test('if the agent is killed during the detach, the promoted member does not return to the old cluster, and the next attempt succeeds', async () => {

@@ -4,6 +4,7 @@
  */
 import { OWNER, type Owner } from '../contract/backups.ts';
 import { decodeText } from '../contract/format.ts';
+import type { ClusterRef } from '../model/report.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { type TimelineHistory, withAncestors } from '../wal/history.ts';
 import { readDescriptions, readTimelines } from './holdings.ts';
@@ -27,12 +28,17 @@ export async function readOwner(system: SystemFolder): Promise<Owner | null> {
 const encode = (owner: Owner): Buffer => Buffer.from(`${JSON.stringify(owner)}\n`);
 
 export class OfAnotherCluster extends PgorbitError {
-  constructor(system: SystemFolder) {
+  constructor(system: SystemFolder, successor?: string) {
     super(
       'unsafe',
-      `${system.path()} belongs to another cluster of the same name: one of the two is a restored copy`,
+      successor !== undefined
+        ? `${system.path()} is closed: this cluster was declared lost, and the cluster ${successor} has taken its place`
+        : `${system.path()} belongs to another cluster of the same name: one of the two is a restored copy`,
       {
-        hint: `name another repository. If the other cluster is gone for good, \`pgorbit backup --take-over --repo ${system.store.where}\`${system.store.encryption === undefined ? '' : ' with --key-file'} lets this one take its place`,
+        hint:
+          successor !== undefined
+            ? 'keep all clients away from this cluster, and stop it with `pgorbit down`'
+            : `name another repository. If the other cluster is gone for good, \`pgorbit backup --take-over --repo ${system.store.where}\`${system.store.encryption === undefined ? '' : ' with --key-file'} lets this one take its place`,
       },
     );
   }
@@ -48,7 +54,19 @@ export async function claimSystem(system: SystemFolder, writer: Writer): Promise
       ? own
       : await readOwner(system);
   }
-  if (owner?.clusterId !== writer.clusterId) throw new OfAnotherCluster(system);
+  if (owner?.clusterId !== writer.clusterId) throw new OfAnotherCluster(system, owner?.successor);
+}
+
+/** Keeps a lost cluster from writing to its folder, which stays as it is for restores. */
+export async function lockOut(
+  system: SystemFolder,
+  { cluster, clusterId }: ClusterRef,
+): Promise<void> {
+  const next: Owner = { ...(await readOwner(system)), format: 1, clusterId, successor: cluster };
+  await system.store.put(system.key(FILE), encode(next));
+  // An archiver that was only frozen reads the owner when it has lost its lock. In a folder, that
+  // does not expire.
+  if (system.store.local('.') !== null) await system.store.delete(system.key('archive.lock'));
 }
 
 /** Whether the history is that of a restored copy, and the folder holds only what others wrote. */

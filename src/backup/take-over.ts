@@ -9,7 +9,24 @@ import type { SystemFolder } from './repository.ts';
 const SILENCE_MS = 100_000;
 /** Longer than an archiver needs to take its lock again. */
 const RETURN_MS = 5_000;
+/** Twice the interval at which an archiver records that the archive is complete. */
+const SIGNS_MS = 30_000;
 const POLL_MS = 1_000;
+
+const lastSign = async (system: SystemFolder): Promise<number | undefined> =>
+  (await readComplete(system).catch(() => null))?.at;
+
+/** Whether an archiver still follows a primary. It waits only if the last sign of that is recent. */
+export async function isArchiving(system: SystemFolder, signal: AbortSignal): Promise<boolean> {
+  const first = await lastSign(system);
+  const end = Math.min(Date.now(), first ?? 0) + SIGNS_MS;
+  while (Date.now() < end) {
+    await sleep(POLL_MS, signal);
+    signal.throwIfAborted();
+    if ((await lastSign(system)) !== first) return true;
+  }
+  return false;
+}
 
 export interface Waiting {
   signal: AbortSignal;
@@ -24,14 +41,12 @@ export async function awaitSourceGone(
   system: SystemFolder,
   { signal, onWait }: Waiting,
 ): Promise<void> {
-  const lastSign = async (): Promise<number | undefined> =>
-    (await readComplete(system).catch(() => null))?.at;
-  const [began, first] = [Date.now(), await lastSign()];
+  const [began, first] = [Date.now(), await lastSign(system)];
   let isBroken = false;
   for (;;) {
     const holder = (await holderOf(system, 'archive.lock')) ?? (await holderOf(system, 'lock'));
     if (holder === null) return;
-    if ((await lastSign()) !== first || Date.now() - began > SILENCE_MS + 2 * RETURN_MS)
+    if ((await lastSign(system)) !== first || Date.now() - began > SILENCE_MS + 2 * RETURN_MS)
       throw new PgorbitError(
         'unsafe',
         `the cluster that has written ${system.path()} is still at work: ${holder}`,

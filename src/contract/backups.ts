@@ -161,6 +161,8 @@ export const OWNER = format({
     confirmed: optional(integer),
     /** From old to new: until `at`, in milliseconds since 1970, the owner was on timeline `from`. */
     takeovers: optional(list(object({ at: number, from: integer }))),
+    /** The owner's name, if it has only closed the folder of a lost cluster, and writes to its own. */
+    successor: optional(text),
   }),
   damaged: { code: 'backup-damaged', hint: 'delete it; the cluster then writes it again' },
 });

@@ -17,7 +17,8 @@ import {
   word,
   type TypeOf,
 } from '../model/schema.ts';
-import { clusterSpec } from '../model/spec.ts';
+import { detachment } from '../model/report.ts';
+import { clusterSpec, secretsDocument } from '../model/spec.ts';
 import type { OrbitEvent } from '../system/event.ts';
 import { format, type Decoded } from './format.ts';
 import { migrateSpecIn } from './spec.ts';
@@ -57,6 +58,21 @@ export type ChosenBuilds = Decoded<typeof CHOSEN_BUILDS>;
 
 /** HOST/agent/dismissed.json: why this machine no longer belongs to the cluster. */
 export const NOTICE = format({ version: 1, schema: notice });
+
+/** admin/rescue.json: what `promote --take-over` needs to finish without the lost cluster's agent. */
+export const RESCUE = format({
+  version: 1,
+  schema: object({
+    /** The name of the lost cluster. */
+    origin: text,
+    member: text,
+    detached: detachment,
+    manifest: text,
+    secrets: secretsDocument,
+    takenOver: texts,
+  }),
+});
+export type Rescue = Decoded<typeof RESCUE>;
 
 /** A new key and its certificate, while they replace the two PEM files. */
 export const PENDING_IDENTITY = format({ version: 1, schema: object({ key: text, cert: text }) });

@@ -1,6 +1,9 @@
 import { isDetachable } from '../../control/sites/detachable.ts';
-import { detachMember } from '../../control/sites/detach.ts';
+import { type Detached, detachMember } from '../../control/sites/detach.ts';
 import { promote } from '../../control/operate/operate.ts';
+import { rescueMember } from '../../control/sites/rescue.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { confirmer } from '../confirm.ts';
 import type { Define } from '../command.ts';
 import { primaryUri } from '../connect.ts';
 import type { Context } from '../context.ts';
@@ -10,6 +13,8 @@ interface Options {
   as?: string;
   force?: boolean;
   acceptLoss?: boolean;
+  takeOver?: boolean;
+  yes?: boolean;
 }
 
 export const define: Define = (command) => {
@@ -29,11 +34,17 @@ export const define: Define = (command) => {
     .option(
       '--accept-loss',
       "with --force, on a shared volume: give up what can't be read of the old primary's WAL",
-    );
+    )
+    .option(
+      '--take-over',
+      "with --as and --force: also take over the lost cluster's router ports, declared roles, monitoring and backups",
+    )
+    .option('-y, --yes', "with --take-over: confirm that the lost machines can't start again");
   command.example(
-    'pgorbit promote n2 --force\npgorbit promote n2 --force --accept-loss\npgorbit promote s1 --as dr\npgorbit promote s1 --as dr --force\npgorbit promote n2 --as saved --force',
+    'pgorbit promote n2 --force\npgorbit promote n2 --force --accept-loss\npgorbit promote s1 --as dr\npgorbit promote s1 --as dr --force\npgorbit promote n2 --as saved --force --take-over',
   );
   command.run<Options>(async (context, [wanted = ''], options) => {
+    if (options.takeOver === true) return takeOver(context, wanted, options);
     if (options.as !== undefined || (await isDetachable(context, wanted)))
       return detach(context, wanted, options);
     const { force, acceptLoss } = options;
@@ -45,20 +56,67 @@ export const define: Define = (command) => {
 };
 
 async function detach(context: Context, wanted: string, options: Options): Promise<void> {
-  const { cluster, member, point, status, forgotten } = await detachMember(context, wanted, {
+  const detached = await detachMember(context, wanted, {
     name: options.as,
     force: options.force === true,
   });
+  const { cluster, member, forgotten, leftBehind } = detached;
+  await print(context, detached, [
+    leftBehind.length > 0 &&
+      `Left behind with the old cluster: ${leftBehind.join(', ')}. To have them again, add them to the manifest of ${cluster}; the old cluster holds its ports on this machine until it is stopped.`,
+    !forgotten &&
+      `The old cluster still names ${member}. When it runs again, run \`pgorbit remove ${member}\` there, which does not affect ${cluster}.`,
+    `To have the old site back as a copy of this one: \`pgorbit standby follow OLD --cluster ${cluster}\`.`,
+  ]);
+}
+
+async function takeOver(context: Context, wanted: string, options: Options): Promise<void> {
+  const { as: name, force } = options;
+  if (name === undefined || force !== true)
+    throw new PgorbitError('usage', '--take-over needs --as and --force', {
+      hint: `if the other hosts are lost for good: pgorbit promote ${wanted} --as ${name ?? 'NAME'} --force --take-over`,
+    });
+  const rescued = await rescueMember(context, wanted, {
+    name,
+    confirm: confirmer(context, options),
+  });
+  const { origin, takenOver, status } = rescued;
+  await print(context, rescued, [
+    takenOver.length > 0 && `Taken over from ${origin}: ${takenOver.join(', ')}.`,
+    status?.groups[0]?.archive != null &&
+      `Its backups begin anew: \`pgorbit backup ls\` shows whether it has one, and \`pgorbit backup\` takes one. Those of ${origin} stay until you remove them: \`pgorbit backup ls --repo REPOSITORY --cluster ${origin}\`.`,
+    'It has one copy of the data, and commits asynchronously: go on with `pgorbit host add` and `pgorbit add replica`, and then `commit: quorum` in its manifest.',
+    '`pgorbit agent install-service` starts it at every boot. The lost machines know its credentials until `pgorbit rotate credentials`.',
+  ]);
+}
+
+async function print(
+  context: Context,
+  {
+    cluster,
+    member,
+    point,
+    status,
+    forgotten,
+    leftBehind,
+    takenOver = [],
+  }: Detached & { takenOver?: string[] },
+  notes: (string | false)[],
+): Promise<void> {
   const shown = await primaryUri(context, cluster, status);
-  context.out.text(
-    [
-      `${member} is the cluster ${cluster} now, and accepts writes:\n\n  ${shown}\n\n`,
-      `Recovery point: ${point.lsn} on timeline ${point.timeline}; the last transaction it has ${point.time === null ? 'was there when it started: its time is not known' : `ended at ${point.time}`}.\n`,
-      forgotten
-        ? ''
-        : `The old cluster still names ${member}. When it runs again, run \`pgorbit remove ${member}\` there, which does not affect ${cluster}.\n`,
-      `To have the old site back as a copy of this one: \`pgorbit standby follow OLD --cluster ${cluster}\`.\n`,
-    ].join(''),
-  );
-  context.out.document({ promoted: member, cluster, recoveryPoint: point, forgotten, status });
+  const lines = [
+    `${member} is the cluster ${cluster} now, and accepts writes:\n\n  ${shown}\n`,
+    `Recovery point: ${point.lsn} on timeline ${point.timeline}; the last transaction it has ${point.time === null ? 'was there when it started: its time is not known' : `ended at ${point.time}`}.`,
+    ...notes.filter(Boolean),
+  ];
+  context.out.text(`${lines.join('\n')}\n`);
+  context.out.document({
+    promoted: member,
+    cluster,
+    recoveryPoint: point,
+    forgotten,
+    takenOver,
+    leftBehind,
+    status,
+  });
 }

@@ -23,7 +23,7 @@ import {
 import { agentConfigFile } from '../process/config.ts';
 import { isBelieved } from '../../system/paths/trust.ts';
 
-const clusterFile = (home: string, cluster: string): string =>
+export const clusterFile = (home: string, cluster: string): string =>
   join(adminDir(home, cluster), 'cluster.json');
 const appliedFile = (home: string, cluster: string): string =>
   join(adminDir(home, cluster), 'applied.json');

@@ -21,6 +21,7 @@ import { certifyAgents } from '../machine/identity.ts';
 import { makeVolumes, noteVolumes } from '../machine/volumes.ts';
 import type { Plan } from '../plan/change.ts';
 import { checkFounding } from '../sites/found-site.ts';
+import { refuseHalfRescued } from '../sites/rescue-file.ts';
 import type { DemoVolume } from './demo.ts';
 import type { Manifest } from './manifest.ts';
 import type { ClusterFile } from '../../contract/home.ts';
@@ -109,6 +110,8 @@ export async function prepareHere(
     });
   if (plan.before === null && seed?.secrets.adoption === undefined)
     await refuseHalfAdopted(home, spec.cluster);
+  if (plan.before === null && seed?.clusterId === undefined)
+    await refuseHalfRescued(home, spec.cluster);
   await seed?.begin?.();
   step('identity');
   let file = await settle(control, plan, options, plan.present.file);

@@ -12,10 +12,13 @@ import { stopWithoutAgents } from '../machine/stop.ts';
 
 const POLL_MS = 50;
 
-/** It has no time limit of its own: the container's grace period is that. */
-export async function haltHosts(control: Control): Promise<void> {
+/**
+ * It has no time limit of its own: the container's grace period is that.
+ * @param only the name of a cluster; default: all
+ */
+export async function haltHosts(control: Control, only?: string): Promise<void> {
   const { home } = control;
-  const agents = await listAgents(home);
+  const agents = (await listAgents(home)).filter(({ cluster }) => cluster === (only ?? cluster));
   await allEnded(
     agents.map(async ({ cluster, host }) => {
       const dir = agentDir(home, cluster, host);
@@ -24,7 +27,8 @@ export async function haltHosts(control: Control): Promise<void> {
       const agent = await runningAgent(dir);
       if (agent === null) return;
       sendSignal(agent.pid, HALT_SIGNAL);
-      await until(() => !isAlive(agent), Infinity, POLL_MS);
+      await until(() => !isAlive(agent) || control.signal.aborted, Infinity, POLL_MS);
+      control.signal.throwIfAborted();
     }),
   );
   // An agent may have been dead, or too new to know its members.

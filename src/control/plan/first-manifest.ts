@@ -2,6 +2,7 @@
 import { stringify } from 'yaml';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../../model/spec.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
+import type { Inherited } from './inheritance.ts';
 
 export interface Detached {
   /** The name of the new cluster. */
@@ -14,6 +15,8 @@ export interface Detached {
   major: number;
   /** The folder with the member's data; null if the data are in PGORBIT_HOME. */
   path: string | null;
+  /** What it takes over from a lost cluster. */
+  inherited?: Inherited | undefined;
 }
 
 /**
@@ -27,8 +30,8 @@ const ARCHIVE = /^archive_/;
  * its group, except the archive settings.
  */
 export function detachedManifest(detached: Detached): string {
-  const { cluster, from, group, member, major, path } = detached;
-  const host = from.hosts[member.host];
+  const { cluster, from, group, member, major, path, inherited } = detached;
+  const address = from.hosts[member.host]?.address ?? '127.0.0.1';
   const engine = {
     kind: from.engine.kind,
     version: major,
@@ -40,7 +43,8 @@ export function detachedManifest(detached: Detached): string {
   const body = {
     cluster,
     engine,
-    hosts: { [member.host]: host?.address ?? '127.0.0.1' },
+    ...inherited?.cluster,
+    hosts: { [member.host]: inherited ? { address, ...inherited.host } : address },
     groups: {
       [group.name]: {
         storage: 'local',
@@ -48,12 +52,14 @@ export function detachedManifest(detached: Detached): string {
         ...(Object.keys(settings).length === 0 ? {} : { settings }),
         ...(group.hba === undefined ? {} : { pg_hba: group.hba }),
         ...(group.ident === undefined ? {} : { pg_ident: group.ident }),
+        ...inherited?.group,
         members: {
           [member.name]: {
             host: member.host,
             role: 'primary',
             ...(member.port === null ? {} : { port: member.port }),
             ...(path === null ? {} : { path }),
+            ...inherited?.member,
           },
         },
       },

@@ -11,7 +11,7 @@ import { randomUUID } from 'node:crypto';
 import { dirname, join } from 'node:path';
 import { chmod, mkdir, rename } from '../../system/paths/fs.ts';
 import { makeHostFolders } from '../../common/process/folders.ts';
-import type { StatusDocument } from '../../model/api.ts';
+import type { DetachedStandby, StatusDocument } from '../../model/api.ts';
 import type { RecoveryPoint } from '../../model/report.ts';
 import { exists, syncFolder } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -20,8 +20,10 @@ import { readCluster } from '../../common/client/admin.ts';
 import { applyManifest, editManifest } from '../change/change.ts';
 import type { Control } from '../../common/control.ts';
 import { type Detachable, findDetachable } from './detachable.ts';
-import { parseManifest } from '../change/manifest.ts';
+import { type Manifest, parseManifest } from '../change/manifest.ts';
 import { archiveSettings, detachedManifest } from '../plan/first-manifest.ts';
+import { inheritance, type Inherited } from '../plan/inheritance.ts';
+import { refuseHalfRescued } from './rescue-file.ts';
 import { requireName } from '../../manifest/names.ts';
 import { refuseForeign } from '../change/present.ts';
 import { formatBytes } from '../../common/units.ts';
@@ -40,6 +42,8 @@ export interface Detached {
   status: StatusDocument | null;
   /** Whether the member was removed from the manifest of the old cluster. */
   forgotten: boolean;
+  /** What the old cluster had and the new one lacks. */
+  leftBehind: string[];
 }
 
 /**
@@ -52,71 +56,96 @@ export async function detachMember(
   wanted: string,
   { name: named, force }: { name: string | undefined; force: boolean },
 ): Promise<Detached> {
-  const { home, progress, signal } = control;
+  const { home, progress } = control;
   const found = await findDetachable(control, wanted);
   try {
-    const { spec, group, member, status, agent } = found;
+    const { spec, group, member, status } = found;
     const name = named ?? `${spec.cluster}-${member.name}`;
     if (member.role !== 'standby' && named === undefined)
       throw new PgorbitError(
         'unsafe',
         `cluster ${spec.cluster} has no leading agent: too few of its agents answer, so no member can be promoted`,
         {
-          hint: `\`pgorbit up\` starts the agents of this machine; if the other hosts are lost for good: pgorbit promote ${member.name} --as NAME --force makes ${member.name} a cluster of its own`,
+          hint: `\`pgorbit up\` starts the agents of this machine; if the other hosts are lost for good: pgorbit promote ${member.name} --as NAME --force makes ${member.name} a cluster of its own, and with --take-over also the successor of ${spec.cluster}`,
         },
       );
-    await check(control, found, name, force);
-    progress.background = `Run the same command again: it continues where it stopped. \`pgorbit status --cluster ${name}\` shows how far the new cluster is.`;
-    progress.step(`promote ${member.name}, and detach it from ${spec.cluster}`);
+    await checkDetachment(control, found, name, force);
+    const leftBehind = inheritance(spec, group);
+    if (status === null && found.owner === null)
+      progress.warn(
+        `cluster ${spec.cluster} does not answer: ${missingIn(found)} is lost; make sure that ${spec.cluster} accepts no more writes`,
+      );
     const {
       detached: { owner, point },
-      major,
-      dir,
-      inHome,
       secrets,
-    } = await agent.call(
-      'POST /v1/detach',
-      {
-        group: group.name,
-        member: member.name,
-        owner: { cluster: name, clusterId: found.owner?.clusterId ?? randomUUID() },
-      },
-      { signal, timeoutMs: control.timeoutMs ?? PROMOTE_MS },
-    );
-    progress.done(`up to ${point.lsn} of timeline ${point.timeline}`);
-    for (const setting of archiveSettings(group))
-      progress.warn(`${setting} is not taken over: two clusters can't share an archive`);
-    const target = storageIn(home, name, member.host, group.name, member.name);
-    if (inHome && !(await exists(target))) {
-      await makeHostFolders(home, name, member.host);
-      await moveStorage(dir, target);
-    }
-    const manifest = parseManifest({
-      text: detachedManifest({
-        cluster: name,
-        from: spec,
-        group,
-        member,
-        major,
-        path: inHome ? null : dir,
-      }),
-      shown: `the manifest of cluster ${name}`,
-      source: null,
-      baseDir: home,
-    });
-    const outcome = await applyManifest(control, manifest, {
+      manifest,
+    } = await detachData(control, found, name);
+    const outcome = await applyManifest(control, firstManifest(home, name, manifest), {
       command: `promote ${member.name}`,
       restart: false,
       seed: { clusterId: owner.clusterId, secrets, origin: spec.cluster },
     });
     const forgotten = status !== null && (await forget(control, status, group.name, member.name));
-    return { cluster: name, member: member.name, point, status: outcome.status, forgotten };
+    return {
+      cluster: name,
+      member: member.name,
+      point,
+      status: outcome.status,
+      forgotten,
+      leftBehind,
+    };
   } finally {
     found.agent.close();
   }
 }
 
-async function check(
+/** Promotes the member, and gives its data to the cluster `name`. @returns what that begins with */
+export async function detachData(
+  { home, progress, signal, timeoutMs = PROMOTE_MS }: Control,
+  { spec, group, member, agent, owner }: Detachable,
+  name: string,
+  inherited?: Inherited,
+): Promise<DetachedStandby & { manifest: string }> {
+  progress.background = `Run the same command again: it continues where it stopped. \`pgorbit status --cluster ${name}\` shows how far the new cluster is.`;
+  progress.step(`promote ${member.name}, and detach it from ${spec.cluster}`);
+  const answer = await agent.call(
+    'POST /v1/detach',
+    {
+      group: group.name,
+      member: member.name,
+      owner: { cluster: name, clusterId: owner?.clusterId ?? randomUUID() },
+    },
+    { signal, timeoutMs },
+  );
+  const { detached, major, dir, inHome } = answer;
+  progress.done(`up to ${detached.point.lsn} of timeline ${detached.point.timeline}`);
+  for (const setting of archiveSettings(group))
+    progress.warn(`${setting} is not taken over: two clusters can't share an archive`);
+  const target = storageIn(home, name, member.host, group.name, member.name);
+  await makeHostFolders(home, name, member.host);
+  if (inHome && !(await exists(target))) await moveStorage(dir, target);
+  const path = inHome ? null : dir;
+  return {
+    ...answer,
+    manifest: detachedManifest({
+      cluster: name,
+      from: spec,
+      group,
+      member,
+      major,
+      path,
+      inherited,
+    }),
+  };
+}
+
+export const firstManifest = (home: string, cluster: string, text: string): Manifest =>
+  parseManifest({ text, shown: `the manifest of cluster ${cluster}`, source: null, baseDir: home });
+
+const missingIn = ({ group, member }: Pick<Detachable, 'group' | 'member'>): string =>
+  `what ${member.name} has not received${group.commit === 'quorum' && member.role !== 'standby' ? ', acknowledged or not,' : ''}`;
+
+export async function checkDetachment(
   { home, progress }: Control,
   { spec, group, member, status, owner }: Detachable,
   name: string,
@@ -131,6 +160,7 @@ async function check(
     throw new PgorbitError('unsafe', `${member.name} became the cluster ${owner.cluster} before`, {
       hint: `to finish that: pgorbit promote ${member.name} --as ${owner.cluster}`,
     });
+  await refuseHalfRescued(home, name);
   const existing = await readCluster(home, name);
   if (existing !== null && existing.clusterId !== owner?.clusterId)
     throw new PgorbitError('other-cluster', `there is a cluster ${name} already`, {
@@ -140,16 +170,16 @@ async function check(
   if (owner !== null) return;
   await refuseForeign(home, name);
   if (status === null) {
-    const missing = `what ${member.name} has not received${group.commit === 'quorum' && member.role !== 'standby' ? ', acknowledged or not,' : ''}`;
+    const left = inheritance(spec, group);
+    const more = left.length === 0 ? '' : `; add --take-over to keep ${left.join(', ')}`;
     if (!force)
       throw new PgorbitError(
         'unsafe',
-        `cluster ${spec.cluster} does not answer: it may be running although it is unreachable, and ${missing} would be lost`,
-        { hint: `if ${spec.cluster} is lost: pgorbit promote ${member.name} --as ${name} --force` },
+        `cluster ${spec.cluster} does not answer: it may be running although it is unreachable, and ${missingIn({ group, member })} would be lost`,
+        {
+          hint: `if ${spec.cluster} is lost: pgorbit promote ${member.name} --as ${name} --force${more}`,
+        },
       );
-    progress.warn(
-      `cluster ${spec.cluster} does not answer: ${missing} is lost; make sure that ${spec.cluster} accepts no more writes`,
-    );
     return;
   }
   const lag = status.groups

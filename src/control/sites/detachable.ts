@@ -1,11 +1,11 @@
 /**
  * Finds a member on this machine that can be detached from its cluster, and connects to its agent.
  */
-import { isSilence } from '../../common/rpc/silence.ts';
+import { readStatus } from '../observe/status.ts';
 import { launchAgent, runningAgent } from '../../common/process/launch.ts';
 import { readIdentity } from '../../common/identity/files.ts';
 import { RpcClient } from '../../common/rpc/client.ts';
-import type { StatusDocument } from '../../model/api.ts';
+import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { ClusterRef } from '../../model/report.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../../model/spec.ts';
@@ -22,6 +22,9 @@ const LOAD_MS = 10_000;
 const POLL_MS = 100;
 
 export interface Detachable {
+  document: ClusterDocument;
+  /** What the agent of the member's host knows. */
+  here: Calls['GET /v1/here']['answer'];
   spec: ClusterSpec;
   group: GroupSpec;
   member: MemberSpec;
@@ -62,10 +65,13 @@ export async function findDetachable(control: Control, wanted: string): Promise<
     if (document === null) continue;
     const { group, member } = memberOf(document.spec, wanted, status === null);
     if (!here.some((one) => one.host === member.host)) continue;
-    const { detached } = await knownTo(control, name, member.host);
+    const known = await knownTo(control, name, member.host);
     const owner =
-      detached.find((one) => one.group === group.name && one.member === member.name)?.owner ?? null;
+      known.detached.find((one) => one.group === group.name && one.member === member.name)?.owner ??
+      null;
     return {
+      document,
+      here: known,
       spec: document.spec,
       group,
       member,
@@ -153,10 +159,10 @@ function memberOf(
 async function askStatus(control: Control, name: string): Promise<StatusDocument | null> {
   const file = await readCluster(control.home, name);
   if (file === null || (await isLeaderless(control.home, file))) return null;
-  return withNamedCluster(control, name, (cluster) => cluster.status()).catch((error: unknown) => {
-    if (isSilence(error)) return null;
-    throw error;
-  });
+  const status = await withNamedCluster(control, name, (cluster) =>
+    readStatus({ ...control, timeoutMs: undefined }, cluster),
+  );
+  return status.agents.some(({ state }) => state === 'leader') ? status : null;
 }
 
 /**

@@ -58,7 +58,7 @@ const NAME_A_ZONE =
   'write the name of a zone, such as Europe/London, America/Chicago or Asia/Shanghai';
 
 /** A group that has such a zone already keeps it, because its backups would otherwise move. */
-function refuseDoubtfulZone(before: ClusterSpec | null, after: ClusterSpec): void {
+export function refuseDoubtfulZone(before: ClusterSpec | null, after: ClusterSpec): void {
   for (const { name, backup } of Object.values(after.groups)) {
     if (backup === undefined || before?.groups[name]?.backup?.timezone === backup.timezone)
       continue;

@@ -106,7 +106,8 @@ export class Scheduler {
   async #barred(system: SystemFolder): Promise<Job[]> {
     const { clusterId, status, group } = this.#orders();
     const owner = await readOwner(system);
-    if (owner !== null && owner.clusterId !== clusterId) throw new OfAnotherCluster(system);
+    if (owner !== null && owner.clusterId !== clusterId)
+      throw new OfAnotherCluster(system, owner.successor);
     const { archive } = status.groups.find(({ name }) => name === group) ?? {};
     const isAdmitted = owner !== null || archive?.error?.code === 'volume-full';
     return isAdmitted ? [] : ['backup', 'test', 'prune'];

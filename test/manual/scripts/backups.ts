@@ -80,6 +80,7 @@ export const sitting: Sitting = {
           values: { REPOSITORY: '/srv/backups --key-file /etc/pgorbit/backup.key --compress zstd' },
         },
         { at: 'up shop.yaml', after: `${HAS_ORDER} ${ARCHIVED}` },
+        { at: 'promote n3', skip: 'It needs three machines; test/worst-day.pg.test.ts runs it.' },
       ],
     },
   ],

@@ -1,0 +1,78 @@
+/** What a rescued member can take over from its lost cluster, apart from the data. Pure. */
+import { writtenAt } from '../../manifest/edit.ts';
+import type { ClusterDocument } from '../../model/api.ts';
+import { declares } from '../../model/declared.ts';
+import { isObject } from '../../model/schema.ts';
+import type { ClusterSpec, GroupSpec, MemberSpec } from '../../model/spec.ts';
+
+type Keys = Record<string, unknown>;
+
+/** Keys for the parts of a manifest. Those that are undefined are not written. */
+export type Inherited = Record<'cluster' | 'host' | 'group' | 'member', Keys>;
+
+/** The keys of a group that name no host, member or file, and do not depend on its storage or commit. */
+const AS_WRITTEN = new Set([
+  'databases',
+  'require_tls',
+  'failover',
+  'election_timeout',
+  'election_delay',
+  'stall_timeout',
+]);
+
+/** Ports and paths come from the spec, because a manifest may leave them open or relative. */
+export function inheritedKeys(
+  { manifest, spec }: Pick<ClusterDocument, 'manifest' | 'spec'>,
+  { name, router, archive, backup, roles }: GroupSpec,
+  member: MemberSpec,
+  agentPort: number,
+): Inherited {
+  const written = (...path: string[]): Keys => {
+    const found = writtenAt(manifest, ['groups', name, ...path]);
+    return isObject(found) ? found : {};
+  };
+  const { metricsPort, consolePort } = spec.hosts[member.host]!;
+  const ports = Object.entries(router?.ports ?? {}).filter(([, chosen]) => chosen !== null);
+  return {
+    cluster: {
+      monitoring: spec.monitoring,
+      enforce_pg_hba: spec.enforceHba === true ? undefined : false,
+    },
+    host: { port: agentPort, metrics_port: metricsPort, console_port: consolePort },
+    member: { health_port: member.healthPort, tags: member.tags },
+    group: {
+      ...(router && {
+        router: { ...written('router'), hosts: undefined, ...Object.fromEntries(ports) },
+      }),
+      ...(archive && { archive: { to: archive.to, flush: written('archive')['flush'] } }),
+      ...(backup && {
+        backup: {
+          ...written('backup'),
+          to: backup.to,
+          key_file: archive?.packing?.keyFile ?? undefined,
+        },
+      }),
+      ...(roles && {
+        roles: Object.fromEntries(
+          roles.map((role) => [
+            role.name,
+            { ...written('roles', role.name), password_file: role.passwordFile },
+          ]),
+        ),
+      }),
+      ...Object.fromEntries(Object.entries(written()).filter(([key]) => AS_WRITTEN.has(key))),
+    },
+  };
+}
+
+/** Names what only a take-over gives to the new cluster. */
+export const inheritance = (spec: ClusterSpec, group: GroupSpec): string[] => [
+  ...(group.router
+    ? [`the router (ports ${Object.values(group.router.ports).filter(Boolean).join(', ')})`]
+    : []),
+  ...(declares(group) ? ['the declarations of roles and databases'] : []),
+  ...(spec.monitoring === true ? ['the health checks and metrics'] : []),
+  ...(group.archive
+    ? [`${group.backup ? 'the backups' : 'the archiving'} to ${group.archive.to}`]
+    : []),
+];

@@ -1,0 +1,82 @@
+/** Looks for evidence that a cluster which a person has declared lost is still at work. */
+import { join } from 'node:path';
+import { adoptArchiver } from '../../backup/archive/process.ts';
+import type { SystemFolder } from '../../backup/repository.ts';
+import { isArchiving } from '../../backup/take-over.ts';
+import { ownAgents } from '../../common/client/joined.ts';
+import type { Control } from '../../common/control.ts';
+import { archivesDir } from '../../members/archiver/runner.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { knock } from '../../system/knock.ts';
+import type { Detachable } from './detachable.ts';
+
+/** Allows for TCP's first retransmission. */
+const KNOCK_MS = 2_500;
+
+/**
+ * Tries the ports of the other hosts' agents, members and routers, since those outlive their agent.
+ * @returns the hosts of other machines that are turned on, but refuse the connections
+ * @throws `unsafe` if one is accepted
+ */
+export async function refuseAnsweringHosts(
+  { home }: Control,
+  { spec, member }: Detachable,
+): Promise<string[]> {
+  const own = await ownAgents(home, spec.cluster);
+  const agents = own.find(({ host }) => host === member.host)?.agents ?? [];
+  const groups = Object.values(spec.groups);
+  const others = Object.values(spec.hosts).filter(({ name }) => name !== member.host);
+  const tried = await Promise.all(
+    others.flatMap(({ name, address, port: agentPort }) => {
+      const isHere = address === spec.hosts[member.host]?.address;
+      const ports = [
+        agents.find(({ host }) => host === name)?.port ?? agentPort,
+        ...groups
+          .flatMap(({ members }) => Object.values(members))
+          .filter(({ host }) => host === name)
+          .map(({ port }) => port),
+        ...(isHere ? [] : groups.map(({ router }) => router?.ports.rw ?? null)),
+      ];
+      return ports
+        .filter((port) => port !== null)
+        .map(async (port) => {
+          const failure = await new Promise<string | null>((resolve) => {
+            knock(address, port, KNOCK_MS, resolve);
+          });
+          return { name, at: `${address}:${port}`, failure, isHere };
+        });
+    }),
+  );
+  const open = tried.filter(({ failure }) => failure === null);
+  if (open.length > 0)
+    throw new PgorbitError(
+      'unsafe',
+      `not all other hosts of cluster ${spec.cluster} are lost: ${open.map(({ name, at }) => `${name} answers at ${at}`).join(', ')}; nothing was changed`,
+      {
+        hint: 'run `pgorbit up` there: with a majority of its hosts the cluster goes on by itself. Otherwise turn that machine off for good',
+      },
+    );
+  const refusing = tried.filter(
+    ({ failure, isHere }) => !isHere && failure?.includes('ECONNREFUSED'),
+  );
+  return [...new Set(refusing.map(({ name }) => name))];
+}
+
+/** @throws `unsafe` if a host that this one can't reach writes to the repository */
+export async function refuseArchivingHosts(
+  { home, signal }: Control,
+  { spec, group, member }: Detachable,
+  systems: readonly SystemFolder[],
+): Promise<void> {
+  const own = adoptArchiver(join(archivesDir(home, spec.cluster, member.host), group.name));
+  own?.release();
+  // The signs would be this host's own.
+  if (own !== null) return;
+  for (const system of systems)
+    if (await isArchiving(system, signal))
+      throw new PgorbitError(
+        'unsafe',
+        `cluster ${spec.cluster} is not lost: it has a primary, and still archives to ${system.path()}; nothing was changed`,
+        { hint: 'mend the network between this machine and the other hosts' },
+      );
+}
