@@ -184,7 +184,7 @@ export function dataDirectoryOf(agent: ModelAgent, path: string): DataDirectory 
       const related = wal.some((record) => record.timeline === timelineOf(own.wal));
       if (!upstream.open || !related || random.chance(0.3))
         throw new PgorbitError('unsafe', `${path} can't be rewound`);
-      await beforeWriting();
+      await beforeWriting(0);
       if (random.chance(0.05)) throw new PgorbitError('operation-failed', 'the rewind failed');
       const same = own.wal.findIndex((record, i) => wal[i] !== record);
       const fork = same < 0 ? Math.min(own.wal.length, wal.length) : same;

@@ -196,7 +196,7 @@ const rewindTask = task(
     rewind({
       ...options,
       source: (statement, params) => ask('source', { statement, params }) as ReturnType<AskSource>,
-      beforeWriting: async () => void (await ask('before-writing', null)),
+      beforeWriting: async (growth) => void (await ask('before-writing', { growth })),
       onProgress: progress,
       signal,
     }),
@@ -352,8 +352,13 @@ export function openDataDirectory(account: Account, path: string): DataDirectory
         {
           signal,
           onProgress,
-          answer: async (question, input: { statement: never; params: unknown[] }) =>
-            question === 'source' ? source(input.statement, input.params) : beforeWriting(),
+          answer: async (
+            question,
+            input: { statement: never; params: unknown[]; growth: number },
+          ) =>
+            question === 'source'
+              ? source(input.statement, input.params)
+              : beforeWriting(input.growth),
         },
       ),
     reuse: async ({ source, onProgress, signal, oldDataDir, ...options }) =>

@@ -1,7 +1,10 @@
-/** Reads the space of a file system. */
+/** Reads the space of a file system, and waits for it. */
 import { dirname } from 'node:path';
-import { errnoOf } from './errors.ts';
+import { errnoOf, isFull } from './errors.ts';
 import { statfs } from './paths/fs.ts';
+import { sleep } from './lifecycle.ts';
+
+const RETRY_MS = 500;
 
 /** `path` need not exist yet. Blocks that the file system keeps for root do not count as free. */
 export async function diskSpace(path: string): Promise<{ freeBytes: number; totalBytes: number }> {
@@ -11,5 +14,16 @@ export async function diskSpace(path: string): Promise<{ freeBytes: number; tota
   } catch (error) {
     if (errnoOf(error) !== 'ENOENT' || dirname(path) === path) throw error;
     return diskSpace(dirname(path));
+  }
+}
+
+/** Repeats `write` for as long as it finds the disk full. */
+export async function whenSpace(write: () => Promise<void>, signal: AbortSignal): Promise<void> {
+  for (; ; await sleep(RETRY_MS, signal)) {
+    try {
+      return await write();
+    } catch (error) {
+      if (!isFull(error) || signal.aborted) throw error;
+    }
   }
 }

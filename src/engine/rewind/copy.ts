@@ -12,6 +12,7 @@ import {
 import { ifMissing } from '../../system/errors.ts';
 import type { Range, RewindPlan } from './plan.ts';
 import type { RewindSource } from './source.ts';
+import { whenSpace } from '../../system/disk-space.ts';
 
 const CHUNK = 1 << 20;
 const BATCH_BYTES = 4 << 20;
@@ -25,6 +26,8 @@ export interface CopyOptions {
   mode: number;
   /** Whether all files are new, and writes may block the process. That is much faster. */
   blocks?: boolean;
+  /** Whether a full disk makes the copy wait instead of fail. */
+  waitsForSpace?: boolean;
   onProgress: (done: number) => void;
   signal: AbortSignal;
 }
@@ -41,9 +44,11 @@ interface Piece extends Range {
 /** Carries out the plan in its order. Returns the number of bytes received. Nothing is synced. */
 export async function copyFiles(options: CopyOptions): Promise<number> {
   const { dataDir, source, plan, mode, onProgress, signal } = options;
+  const write = (work: () => Promise<void>): Promise<void> =>
+    options.waitsForSpace ? whenSpace(work, signal) : work();
   for (const path of plan.folders) {
     const folder = join(dataDir, path);
-    await mkdir(folder, { mode: mode | ((mode & 0o444) >> 2) });
+    await write(() => mkdir(folder, { mode: mode | ((mode & 0o444) >> 2) }));
   }
   let done = 0;
   let bytes = 0;
@@ -55,7 +60,7 @@ export async function copyFiles(options: CopyOptions): Promise<number> {
         const chunk = chunks[index] ?? null;
         if (options.blocks && piece.fresh && chunk !== null)
           writeFileSync(join(dataDir, piece.path), chunk, { mode, flag: 'wx' });
-        else await writer.write(piece, chunk);
+        else await write(() => writer.write(piece, chunk));
         bytes += chunk?.length ?? 0;
         done += piece.planned;
       }
@@ -142,8 +147,8 @@ class Writer {
   async write(piece: Piece, chunk: Buffer | null): Promise<void> {
     if (piece.path !== this.#path || piece.fresh) {
       await this.close();
-      this.#path = piece.path;
       if (chunk !== null) this.#handle = await this.#open(piece);
+      this.#path = piece.path;
     }
     if (chunk === null) {
       await this.close();

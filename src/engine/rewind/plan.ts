@@ -94,6 +94,16 @@ export function planRewind(target: Listing, source: Listing, changes: Changes): 
   return plan;
 }
 
+/** The bytes by which files grow. Those that shrink or go do so last, and make no room for them. */
+export function growthOf({ copies, ranges }: RewindPlan, target: Listing): number {
+  const ends = new Map(copies.map(({ path, size }) => [path, size]));
+  for (const { path, offset, length } of ranges) ends.set(path, offset + length);
+  return [...ends].reduce(
+    (sum, [path, end]) => sum + Math.max(0, end - (target.get(path) ?? 0)),
+    0,
+  );
+}
+
 function planRelation(
   plan: RewindPlan,
   path: string,

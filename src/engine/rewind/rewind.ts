@@ -23,7 +23,7 @@ import { type ControlData, readControlFile } from '../control.ts';
 import { syncTree } from '../../system/files.ts';
 import { copyFiles } from './copy.ts';
 import { backupLabel, rewoundControl } from './finish.ts';
-import { type RewindPlan, planRewind } from './plan.ts';
+import { type RewindPlan, growthOf, planRewind } from './plan.ts';
 import { type AskSource, RewindSource } from './source.ts';
 import { checkTarget, listTarget } from './target.ts';
 import {
@@ -36,6 +36,7 @@ import {
 } from './walk.ts';
 import { type CutOptions, type Fork, cutWal } from './wal-cut.ts';
 import { refusal } from './refusal.ts';
+import { whenSpace } from '../../system/disk-space.ts';
 
 export interface RewindOptions {
   /** The data directory of the member. Its server must not be running. */
@@ -46,8 +47,8 @@ export interface RewindOptions {
   sourceName: string;
   /** Called with the number of bytes received, and the total. */
   onProgress: (progress: { done: number; total: number }) => void;
-  /** Awaited before anything in the data directory is changed. */
-  beforeWriting: () => Promise<void>;
+  /** Awaited before anything in the data directory is changed, with the bytes by which it grows. */
+  beforeWriting: (growth: number) => Promise<void>;
   signal: AbortSignal;
 }
 
@@ -131,8 +132,8 @@ export async function rewind(options: RewindOptions): Promise<RewindResult> {
     if (isAncestor(history, { timeline: from, lsn: end })) {
       if (end !== fork.lsn || !(await hasPartialRecord(reader, end))) return nothing;
       const cut = await cutting();
-      await options.beforeWriting();
-      await cutWal(cut);
+      await options.beforeWriting(0);
+      await whenSpace(() => cutWal(cut), signal);
       await syncTree(walDir);
       return { ...nothing, how: 'cut' };
     }
@@ -149,15 +150,12 @@ export async function rewind(options: RewindOptions): Promise<RewindResult> {
       signal,
     );
     const version = await versionFolder(reader, control);
-    const plan = planRewind(
-      await listTarget(dataDir, version),
-      await source.list(version),
-      changed,
-    );
+    const listing = await listTarget(dataDir, version);
+    const plan = planRewind(listing, await source.list(version), changed);
     const cut = await cutting();
     signal.throwIfAborted();
 
-    await options.beforeWriting();
+    await options.beforeWriting(growthOf(plan, listing));
     const bytes = await perform(options, source, sourceControl, plan, start, cut);
     return { ...nothing, fork: formatLsn(fork.lsn), bytes, files: plan.files, how: 'rewound' };
   } finally {
@@ -198,17 +196,22 @@ async function perform(
   const onProgress = (done: number): void => options.onProgress({ done, total: plan.bytes });
   // pg_tblspc is read-only on a standby (tablespaces.ts), but the copy may have to write there.
   await chmod(join(dataDir, 'pg_tblspc'), 0o700);
-  const bytes = await copyFiles({ dataDir, source, plan, mode, onProgress, signal });
+  const bytes = await copyFiles({
+    dataDir,
+    source,
+    plan,
+    mode,
+    waitsForSpace: true,
+    onProgress,
+    signal,
+  });
   const { timeline } = cut.history;
   const finished = await verifySourceStillPrimary(source, sourceControl, timeline, cut.segmentSize);
   await syncTree(dataDir);
   // The label precedes the changes to WAL and pg_control, so a later rewind detects a crash here.
-  await writeDurably(
-    join(dataDir, 'backup_label'),
-    backupLabel(start, cut.segmentSize, new Date()),
-    { mode },
-  );
-  await cutWal(cut);
+  const label = backupLabel(start, cut.segmentSize, new Date());
+  await whenSpace(() => writeDurably(join(dataDir, 'backup_label'), label, { mode }), signal);
+  await whenSpace(() => cutWal(cut), signal);
   await syncTree(cut.walDir);
   await writeControl(
     dataDir,

@@ -78,7 +78,7 @@ test('the data of an interrupted rewind are set aside, not deleted', async () =>
     } as unknown as Orders,
   );
   member.data.rewind = async ({ beforeWriting }) => {
-    await beforeWriting();
+    await beforeWriting(0);
     throw new Error('killed');
   };
   await rewindMember(member, AbortSignal.timeout(120_000));

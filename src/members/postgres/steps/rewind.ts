@@ -8,6 +8,7 @@ import { errnoOf, PgorbitError, toReport } from '../../../system/errors.ts';
 import { displayName } from '../../../decide/group/goals.ts';
 import type { Member } from '../member.ts';
 import { ownTablespaces } from '../tablespaces.ts';
+import { formatBytes } from '../../../common/units.ts';
 
 /**
  * A rewind usually follows a promotion. It begins after this time, so that the first commits on the
@@ -20,7 +21,8 @@ const TOO_MANY_CONNECTIONS = '53300';
  * Before the first change, the marker file is set to incarnation 0, so that the data count as
  * incomplete. If the rewind is interrupted or fails after that, or if it is not possible at all, the
  * data are set aside and the member gets a new copy.
- * @throws `host-unreachable` if the source can't be reached. Nothing has been changed then.
+ * @throws `host-unreachable` if the source can't be reached, and `volume-full` if the disk has no
+ * room for the rewind. Nothing has been changed then.
  */
 export async function rewindMember(member: Member, signal: AbortSignal): Promise<void> {
   const { place, orders } = member;
@@ -37,6 +39,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
   const source = member.connections.to(from);
   try {
     if (from === goal.upstream) await source.makeSlot(goal.slot);
+    await requireRoom(member, 0);
     const { how, fork, bytes, files } = await member.data.rewind({
       source: answerFrom(source),
       sourceName: displayName(from),
@@ -45,11 +48,12 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
         member.nowDoing(
           `rewinding to ${displayName(from)}: ${Math.floor((100 * done) / Math.max(1, total))} %`,
         ),
-      beforeWriting: async () => {
-        begun = true;
+      beforeWriting: async (growth) => {
+        await requireRoom(member, growth);
         const holding = await member.folder.holding();
         const rewinding = holding.kind === 'data' ? holding.marker.incarnation : 0;
         await machine.writeMarker(place.dir, { ...member.folder.marker(0, term), rewinding });
+        begun = true;
         await ownTablespaces(member);
       },
     });
@@ -75,6 +79,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
         `${place.member} cannot be rewound while ${displayName(from)} is unavailable: ${toReport(error).message}`,
         { cause: error },
       );
+    if (!begun && toReport(error).code === 'volume-full') throw error;
     member.memory.noteFailedRewind(record.incarnation);
     member.tell({
       level: 'warning',
@@ -84,4 +89,19 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
   } finally {
     await source.close();
   }
+}
+
+/** Beside its new blocks, a rewound member needs space for the next WAL. */
+const WAL_BYTES = 32 * 2 ** 20;
+
+async function requireRoom({ storage, place }: Member, growth: number): Promise<void> {
+  const space = await storage.space();
+  if (space === null || space.freeBytes >= growth + WAL_BYTES) return;
+  // The figure is rounded, because each new message is an event.
+  const needed = formatBytes(Math.ceil(growth / WAL_BYTES + 1) * WAL_BYTES);
+  throw new PgorbitError(
+    'volume-full',
+    `${place.member} keeps its data, and waits for ${needed} of free space to be rewound`,
+    { hint: `free space on the disk of ${place.dir}` },
+  );
 }
