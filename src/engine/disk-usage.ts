@@ -18,14 +18,15 @@ const TEMPORARY_TABLE = /^t\d+_\d+/;
 
 export interface UsageFolders {
   dataDir: string;
-  logDir: string;
+  /** These folders are relative to `dataDir`, which the account may reach by another path. */
+  logs: string[];
   asides: string[];
 }
 
 /** Files that vanish or can't be read count as empty. */
 export const diskUsageTask = task(
   'disk-usage',
-  async ({ dataDir, logDir, asides }: UsageFolders, { signal }): Promise<DiskUsage> => {
+  async ({ dataDir, logs, asides }: UsageFolders, { signal }): Promise<DiskUsage> => {
     const usage: DiskUsage = { tables: 0, wal: 0, temporary: 0, logs: 0, aside: 0 };
     const add = async (dir: string, kind: Kind): Promise<void> => {
       for (const name of await readdir(dir).catch(() => [])) {
@@ -41,8 +42,8 @@ export const diskUsageTask = task(
       }
     };
     await add(dataDir, 'tables');
-    await add(logDir, 'logs');
-    for (const dir of asides) await add(dir, 'aside');
+    for (const dir of logs) await add(join(dataDir, dir), 'logs');
+    for (const dir of asides) await add(join(dataDir, dir), 'aside');
     return usage;
   },
 );

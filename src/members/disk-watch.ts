@@ -2,28 +2,37 @@
  * Watches the space on a member's disk. It has timers of its own, because the member's loop may be
  * in a long step, or pause after a failure that only free space can end.
  */
-import type { DiskReport, DiskUsage } from '../model/disk.ts';
+import type { DiskReport, DiskSpace, DiskUsage } from '../model/disk.ts';
+import type { MemberProblem } from '../model/report.ts';
 import { inStep, sleep } from '../system/lifecycle.ts';
 import type { MemberBase } from './base.ts';
+import { diskProblem, isLow, type Shortage, type WalHolder } from './disk-problems.ts';
 
 const EVERY_MS = 1_000;
-/** PostgreSQL needs at least one more WAL segment, which has 16 MB by default. */
-const FULL_BYTES = 17 * 2 ** 20;
+const MB = 2 ** 20;
 /** The files are measured this often, and sooner if the free space changes by CHANGE of their size. */
-const MEASURE_MS = { least: 5_000, most: 300_000 };
+const MEASURE_MS = { least: 5_000, inShortage: 15_000, most: 300_000 };
 const CHANGE = 0.1;
 /** Measuring takes at most this share of the time, however many files there are. */
 const MEASURE_SHARE = 0.005;
 
 export class DiskWatch {
+  /** What the member's runner has last learned from its server. */
+  segmentBytes = 16 * MB;
+  walHolder: WalHolder | null = null;
   readonly #member: () => MemberBase;
-  readonly #changed: () => void;
+  readonly #changed: (isFull: boolean) => void;
   #space: DiskReport | undefined;
+  #homeSpace: DiskSpace | null = null;
   #usage: DiskUsage | null = null;
   #measured = { at: -Infinity, notBefore: -Infinity, freeBytes: 0 };
+  #shortage: Shortage | null = null;
+  /** The shortage of the last event. */
+  #told: Shortage | null = null;
+  #problems: MemberProblem[] = [];
 
   /** @param changed is called when the disk has become full, or has room again */
-  constructor(member: () => MemberBase, changed: () => void) {
+  constructor(member: () => MemberBase, changed: (isFull: boolean) => void) {
     this.#member = member;
     this.#changed = changed;
   }
@@ -34,9 +43,19 @@ export class DiskWatch {
     return { ...this.#space, dataBytes: usage.tables, usage };
   }
 
+  get problems(): MemberProblem[] {
+    return this.#problems;
+  }
+
   async run(signal: AbortSignal): Promise<void> {
-    const { clock } = this.#member().environment.machine;
+    const {
+      place,
+      environment: { machine },
+    } = this.#member();
+    const { clock } = machine;
     while (!signal.aborted) {
+      if (!place.dir.startsWith(place.homeDir))
+        this.#homeSpace = await machine.diskSpace(place.homeDir).catch(() => null);
       await this.look();
       if (this.#isDue(clock.now())) void this.#measure(signal);
       await sleep(inStep(EVERY_MS, clock.now()), signal, clock);
@@ -46,16 +65,44 @@ export class DiskWatch {
   async look(): Promise<void> {
     const space = await this.#member().storage.space();
     const wasFull = this.#space?.full ?? false;
-    const full = space !== null && space.freeBytes < FULL_BYTES * (wasFull ? 2 : 1);
+    // A server that tries to create a WAL segment takes its space for a moment.
+    const full = space !== null && space.freeBytes < this.segmentBytes * (wasFull ? 2 : 1) + MB;
     this.#space = space === null ? undefined : { ...space, full };
-    if (full !== wasFull) this.#changed();
+    const shortage = this.#judge();
+    if (shortage !== this.#shortage) {
+      this.#shortage = shortage;
+      this.#describe(new Date().toISOString());
+    }
+    if (full !== wasFull) this.#changed(full);
+  }
+
+  /** Volumes have early warnings of their own (volume/space.ts). */
+  #judge(): Shortage | null {
+    const [space, home] = [this.#space, this.#homeSpace];
+    if (space?.full === true) return 'full';
+    const wasLow = this.#shortage !== null;
+    const isLocal = this.#member().place.storage === 'local';
+    if (space !== undefined && isLocal && isLow(space, this.#usage, wasLow)) return 'low';
+    return home !== null && isLow(home, null, wasLow) ? 'home-low' : null;
+  }
+
+  /** The figures change only with a measurement, because each new message causes a decision. */
+  #describe(since: string): void {
+    const shortage = this.#shortage;
+    const space = shortage === 'home-low' ? this.#homeSpace : this.#space;
+    // Clones share their blocks, so their sizes do not add up.
+    const usage = this.#member().place.storage === 'local' ? this.#usage : null;
+    this.#problems =
+      shortage && space ? [{ ...diskProblem(shortage, space, usage, this.walHolder), since }] : [];
   }
 
   #isDue(now: number): boolean {
     const { at, notBefore, freeBytes } = this.#measured;
-    if (this.#space === undefined || now < notBefore) return false;
+    if (this.#space === undefined || notBefore === Infinity) return false;
+    if (this.#shortage !== this.#told) return true;
+    const every = this.#shortage === null ? MEASURE_MS.most : MEASURE_MS.inShortage;
     const change = Math.abs(this.#space.freeBytes - freeBytes);
-    return now - at >= MEASURE_MS.most || change > (this.#usage?.tables ?? 0) * CHANGE;
+    return now >= notBefore && (now - at >= every || change > (this.#usage?.tables ?? 0) * CHANGE);
   }
 
   async #measure(signal: AbortSignal): Promise<void> {
@@ -69,5 +116,21 @@ export class DiskWatch {
       environment.log.debug({ err: error }, "could not measure the member's files");
     }
     this.#measured.notBefore = at + Math.max(MEASURE_MS.least, (clock.now() - at) / MEASURE_SHARE);
+    for (const { since } of this.#problems) this.#describe(since);
+    if (this.#shortage !== this.#told && !signal.aborted) this.#tell();
+  }
+
+  #tell(): void {
+    const member = this.#member();
+    const name = member.place.member;
+    if (this.#told === 'full' || this.#shortage === null)
+      member.tell({
+        level: 'info',
+        kind: 'problem-solved',
+        message: `${name}: resolved: the disk is ${this.#told === 'full' ? 'full' : 'low on space'}`,
+      });
+    for (const { code, message, hint } of this.#problems)
+      member.tell({ level: 'warning', kind: code, message: `${name}: ${message} (${hint})` });
+    this.#told = this.#shortage;
   }
 }

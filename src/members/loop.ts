@@ -63,7 +63,11 @@ export abstract class MemberLoop<F, S extends { do: string }> {
   protected readonly clock: Clock;
   protected readonly disk = new DiskWatch(
     () => this.member,
-    () => this.woken(),
+    (isFull) => {
+      // Failures for lack of space must neither delay the next attempt nor count against the data.
+      if (!isFull) [this.failures, this.error] = [0, null];
+      this.woken();
+    },
   );
   readonly #replaced = new ReplacedFolders();
   readonly #bell: Bell;
@@ -186,6 +190,8 @@ export abstract class MemberLoop<F, S extends { do: string }> {
     try {
       const { orders } = member;
       const known = this.knownFacts?.(orders) ?? null;
+      // The report of a crash has to say whether the disk is full.
+      if (known === null) await this.disk.look();
       const facts = known ?? (await this.examine());
       const { kept } = orders.record;
       if (kept !== undefined && known === null)

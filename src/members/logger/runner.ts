@@ -86,7 +86,7 @@ export class LoggerRunner extends MemberLoop<Facts, Doing> {
       promised: member.promised,
       pid: member.process?.id.pid ?? null,
       process: member.process === null ? undefined : processKey(member.process.id),
-      problems: this.kept,
+      problems: [...this.disk.problems, ...this.kept],
       pausedSince: member.orders.pause?.since,
       step: this.step,
       error: this.error,

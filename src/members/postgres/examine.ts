@@ -38,8 +38,6 @@ interface Readings {
   fencedTerm: number | null;
   /** The key of the postmaster that was last asked to promote. */
   asked: string | null;
-  /** The free space of a running server, in bytes. */
-  free: number | null;
 }
 
 /**
@@ -73,7 +71,7 @@ export async function examine(member: Member): Promise<Examined> {
   const configured =
     found.process === 'ready' && found.data !== null && (await configurator.isInForce(goal));
   await checkAccounts(member);
-  observer.updateProblems(found.data, found.runtime, found.free);
+  observer.updateProblems(found.data, found.runtime);
   const nothingLeft = absence === null && holding.kind === 'nothing' && found.process === 'none';
   const aside = goal.kind === 'remove' && !memory.removed && (await member.storage.hasAside());
   if (goal.kind === 'remove' && nothingLeft && !aside) memory.noteRemoval();
@@ -106,14 +104,13 @@ async function read(member: Member, holding: Holding, looked: DataLook | null): 
   const there = holding.kind !== 'nothing';
   const runs = member.server.postmaster !== null;
   const marked = holding.kind === 'data' && holding.marker.incarnation > 0 ? holding.marker : null;
-  const [answer, runtime, promise, fencedTerm, data, asked, free] = await allEnded([
+  const [answer, runtime, promise, fencedTerm, data, asked] = await allEnded([
     observer.observe(),
     runtimeOf(member, marked),
     promiseOf(member),
     there ? machine.pollFenced(place.dir) : null,
     there ? (looked ?? folder.look()) : null,
     runs ? machine.readPromotionAsked(place.homeDir) : null,
-    runs ? member.storage.space().then((space) => space?.freeBytes ?? null) : null,
   ]);
   // The marker is outside the data directory, and remains if somebody deletes that.
   const whole = !runs && data?.gone && member.orders.goal.kind === 'follow' ? null : marked;
@@ -127,7 +124,7 @@ async function read(member: Member, holding: Holding, looked: DataLook | null): 
   const { pid, status } = data?.pidFile ?? {};
   if (answer.process === 'ready' && status === 'stopping' && pid === member.server.pid)
     answer.process = 'stopping';
-  return { ...answer, whole, debris, data, stopped, runtime, promise, fencedTerm, asked, free };
+  return { ...answer, whole, debris, data, stopped, runtime, promise, fencedTerm, asked };
 }
 
 /**

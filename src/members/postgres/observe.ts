@@ -42,6 +42,8 @@ export interface Observation {
     /** When the follower sent its last reply, by its own clock. */
     repliedAt?: string | null;
   }[];
+  /** The slot that retains the most, also if it is not pgorbit's. */
+  walHolder?: { slot: string; bytes: number } | null;
   slots: string[];
   logicalSlots: LogicalSlot[];
   /** The process IDs of the WAL senders of logical slots. */
@@ -109,6 +111,8 @@ select r.recovery as "inRecovery",
   (select coalesce(json_object_agg(slot_name, greatest(0, pg_wal_lsn_diff(
           case when r.recovery then coalesce(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) else pg_current_wal_lsn() end, restart_lsn)) order by slot_name), '{}')
      from pg_replication_slots where slot_name like 'pgorbit\\_%' and not temporary and restart_lsn is not null) as retained,
+  (select json_build_object('slot', slot_name, 'bytes', (case when r.recovery then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end) - restart_lsn)
+     from pg_get_replication_slots() where restart_lsn is not null and wal_status <> 'lost' order by restart_lsn limit 1) as "walHolder",
   (select coalesce(json_agg(slot_name order by slot_name), '[]') from pg_replication_slots s where (slot_name like 'pgorbit\\_%' and not temporary and wal_status is distinct from 'lost') or ${LEFT_OVER_SLOT}) as slots,
   (select coalesce(json_agg(json_build_object('name', slot_name, 'lasts',
           case when r.recovery then not temporary else coalesce((to_jsonb(s) ->> 'failover')::bool, false) end) order by slot_name), '[]')

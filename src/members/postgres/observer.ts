@@ -151,7 +151,7 @@ export class Observer {
   }
 
   /** Updates the list of problems, and reports an event when a problem begins and when it ends. */
-  updateProblems(data: DataLook | null, { refused }: Runtime, free: number | null): void {
+  updateProblems(data: DataLook | null, { refused }: Runtime): void {
     const member = this.#member;
     const { server, place } = member;
     const observation = this.#observation;
@@ -163,7 +163,7 @@ export class Observer {
     const { quorum, written } = member.configurator.expected;
     const limits = data !== null && 'limits' in data.control ? data.control.limits : null;
     const changes = this.problems.look(
-      { member: place.member, quorum, observation, inForce, free, refused, limits },
+      { member: place.member, quorum, observation, inForce, refused, limits },
       written,
     );
     for (const event of changes)

@@ -39,13 +39,12 @@ export class ProblemList {
     looked: Omit<Looked, 'refusal' | 'wanted'> & { observation: Observation },
     written: string | null,
   ): ReturnType<typeof compareProblems>['events'] {
-    const { member, quorum, observation, inForce, free, refused, limits } = looked;
+    const { member, quorum, observation, inForce, refused, limits } = looked;
     const found = findProblems({
       member,
       quorum,
       observation,
       inForce,
-      free,
       refused,
       limits,
       refusal: this.#newClients.look(observation.crowded),

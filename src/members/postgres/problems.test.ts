@@ -27,7 +27,6 @@ const found = (patch: Partial<Looked>): Finding[] =>
     observation: primary,
     inForce: calm,
     refusal: null,
-    free: null,
     refused: undefined,
     limits: null,
     wanted: new Map([['max_slot_wal_keep_size', '4GB']]),
@@ -52,9 +51,7 @@ describe('the problems of a running member', () => {
     expect(found({ observation: { ...primary, logicalSlots } })).toEqual([]);
   });
 
-  it('include a full disk, and refused replicas', () => {
-    expect(found({ free: 0 })).toMatchObject([{ code: 'disk-full' }]);
-    expect(found({ free: 1e9 })).toEqual([]);
+  it('include refused replicas', () => {
     const observation = { ...primary, sendersUsedUp: true };
     expect(found({ observation })).toMatchObject([{ code: 'replicas-refused' }]);
   });

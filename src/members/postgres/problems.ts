@@ -28,8 +28,6 @@ export interface Looked {
   inForce: InForce;
   /** Why new clients can't connect; null if they can. */
   refusal: Refusal | null;
-  /** The free space on the disk that has the data, in bytes; null if it is not known. */
-  free: number | null;
   /** Why the server runs with former settings, if it does not start with the changed ones. */
   refused: RefusedSettings | undefined;
   /** The primary's limits, from this member's pg_control. Used if replay is paused. */
@@ -37,9 +35,6 @@ export interface Looked {
   /** The settings of pgorbit.conf. */
   wanted: ReadonlyMap<string, string>;
 }
-
-/** PostgreSQL needs at least one more WAL segment, which has 16 MB by default. */
-const FULL_BYTES = 16 * 1024 * 1024;
 
 export function findProblems(looked: Looked): Finding[] {
   const { member, observation, inForce } = looked;
@@ -50,13 +45,6 @@ export function findProblems(looked: Looked): Finding[] {
       level: 'warning',
       message: `new clients can't connect: ${looked.refusal.message}`,
       hint: looked.refusal.hint,
-    });
-  if (looked.free !== null && looked.free < FULL_BYTES)
-    found.push({
-      code: 'disk-full',
-      level: 'warning',
-      message: 'the disk is full: writes fail, and PostgreSQL may stop',
-      hint: 'free space on it, or `pgorbit switchover` to a member on another disk',
     });
   if (observation.sendersUsedUp)
     found.push({

@@ -134,6 +134,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       problems: [
         ...member.storage.problems,
         ...this.#watch.addTo(member.observer.problems.present),
+        ...this.disk.problems,
         ...this.kept,
         ...this.#staleValues.problems,
       ],
@@ -177,6 +178,9 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     this.#upstream.look();
     this.#finisher.look();
     this.#staleValues.look();
+    const control = member.folder.lastLook?.control;
+    if (control && 'walSegmentSize' in control) this.disk.segmentBytes = control.walSegmentSize;
+    if (member.observation !== null) this.disk.walHolder = member.observation.walHolder ?? null;
     if (member.observation === null) this.#ports.stop();
     else this.#ports.look(member.orders, member.observation.heardMs, member.now());
     return facts;

@@ -2,7 +2,7 @@
  * What the kinds of storage have in common. Data that are set aside are known by a suffix to the name
  * of the member's folder. By default they lie beside it on this host.
  */
-import { basename, dirname, join } from 'node:path';
+import { basename, dirname, join, relative } from 'node:path';
 import type { DiskSpace, DiskUsage } from '../../model/disk.ts';
 import { BEFORE_RESTORE } from '../../model/images.ts';
 import type { MemberRecord } from '../../model/record.ts';
@@ -73,11 +73,14 @@ export abstract class Folders {
 
   async usage(signal: AbortSignal): Promise<DiskUsage | null> {
     const { machine, account } = this.environment;
-    const { dataDir, logFile, storage } = this.place;
-    // The data that a storage host has set aside are not on this machine.
-    const suffixes = storage === 'network' ? [] : await this.asides();
-    const asides = suffixes.map((suffix) => join(this.pathOf(suffix), 'data'));
-    return machine.diskUsage(account, { dataDir, logDir: dirname(logFile), asides }, signal);
+    const { dataDir, homeDir, logFile, storage } = this.place;
+    // An image that is lost would block the threads that read it.
+    if (storage === 'network') return null;
+    const asides = (await this.asides()).map((suffix) =>
+      relative(dataDir, join(this.pathOf(suffix), 'data')),
+    );
+    const logs = dataDir.startsWith(homeDir) ? [relative(dataDir, dirname(logFile))] : [];
+    return machine.diskUsage(account, { dataDir, logs, asides }, signal);
   }
 
   async setAside(kept?: MemberRecord['kept']): Promise<void> {

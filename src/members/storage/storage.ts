@@ -71,7 +71,7 @@ export interface MemberStorage {
   releaseLeftWal(): Promise<void>;
   /** The space for the member's data, also if it has none yet; null if it is not known. */
   space(): Promise<DiskSpace | null>;
-  /** What the member's files take; null if it has none. This reads the size of each file. */
+  /** What the member's files take; null if that is not known. This reads the size of each file. */
   usage(signal: AbortSignal): Promise<DiskUsage | null>;
   /**
    * Makes room for new data. The present ones remain until dropAside(). This includes data whose

@@ -183,6 +183,23 @@ export const MEMBER_SERIES: Series[] = [
     ],
   }),
   ...family(
+    (facts) =>
+      membersOf(facts).flatMap((member) =>
+        Object.entries<number>(member.report.disk?.usage ?? {}).map(([kind, bytes]) => ({
+          ...member,
+          kind,
+          bytes,
+        })),
+      ),
+    { ...OF_MEMBER, kind: ({ kind }) => kind },
+    {
+      pgorbit_member_disk_used_bytes: [
+        'The size of its files, measured every few minutes: tables, wal, temporary, logs or aside.',
+        ({ bytes }) => bytes,
+      ],
+    },
+  ),
+  ...family(
     followersOf,
     { ...OF_MEMBER, follower: ({ follower }) => follower },
     {

@@ -60,6 +60,12 @@ export class World {
     n1: reportOn('n1', {
       ...server,
       retained: { pgorbit_n2: 64 },
+      disk: {
+        freeBytes: 50 * GB,
+        totalBytes: 100 * GB,
+        full: false,
+        usage: { tables: 9 * GB, wal: GB, temporary: 0, logs: 0, aside: 0 },
+      },
       followers: ['n2', 'n3'].map((name) => ({
         name,
         term: 1,
