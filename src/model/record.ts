@@ -452,6 +452,11 @@ export const groupRecord = object({
   /** How many primaries in a row were replaced because they hung. Absent if none was of late. */
   stallFailovers: optional(number),
   /**
+   * Present from when the primary's disk is full until it works again, so that its crash causes no
+   * failover when space returns. `tried`: a hand-over has been begun.
+   */
+  fullPrimary: optional(object({ member: text, tried: flag })),
+  /**
    * The highest timeline that a restore or a diverged member has begun. The standbys of such a
    * member may still be on it.
    */

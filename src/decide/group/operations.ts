@@ -23,6 +23,7 @@ import { hasSeveralDisks } from './witnesses.ts';
 import type { Operation, WalPosition } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { traitsOf } from '../../model/storage.ts';
+import { hasRoom, isFull } from './full-disk.ts';
 
 /** Time limit for one step of an operation. */
 const STEP_MS = 60_000;
@@ -102,6 +103,7 @@ function canTakeOver(context: Context, name: string): boolean {
   return (
     isElectable(context, name) &&
     mayBePromoted(context, name) &&
+    hasRoom(context, name) &&
     streams(context, name) &&
     (voters.length === 0 || voters.includes(name)) &&
     voterChange === null
@@ -123,7 +125,9 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
       finish(context, false, `${operation.to} cannot take over: ${why}`);
       return true;
     }
-    const both = from?.reached === 'checkpoint' && to?.reached === 'checkpoint';
+    const both =
+      isFull(context, operation.from) ||
+      (from?.reached === 'checkpoint' && to?.reached === 'checkpoint');
     const missing =
       operation.losesSlots === true ? [] : missingSlots(context, operation.from, operation.to);
     const waited = context.heldFor(`${operation.id}:checkpoint`, true);

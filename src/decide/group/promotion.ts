@@ -17,6 +17,7 @@ import { assignTimeline, nextTimeline, withTimelines } from './timelines.ts';
 import { hasSeveralDisks } from './witnesses.ts';
 import type { Promotion, WalPosition } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
+import { ranOutOfSpace, restartDelayMs } from './full-disk.ts';
 
 /** A promotion that takes longer than this is abandoned, and the next candidate is tried. */
 const PROMOTION_MS = 15_000;
@@ -218,7 +219,9 @@ export function primaryDown(context: Context): boolean {
   const next = gone ? successor(context) : candidates(context)[0];
   // During `election_delay` the primary is restarted in place.
   const patient = context.heldFor(`lost:${record.term}`, true) < spec.electionDelayMs;
-  const isDue = spec.failover === 'automatic' && (gone || report.cleanStop !== true) && !patient;
+  const isFull = ranOutOfSpace(context) && !gone && !isAway;
+  const isDue =
+    spec.failover === 'automatic' && !isFull && (gone || report.cleanStop !== true) && !patient;
   if (isDue && next === undefined && awaitsReplicas(context)) return false;
   if (isDue && next !== undefined) {
     const end = report.ended ? 'was stopped by its agent' : 'crashed';
@@ -238,7 +241,10 @@ export function primaryDown(context: Context): boolean {
   if (gone || isAway || report.pid !== null) return false;
   // Restart it in place. Wait longer after each failure, so that a broken primary is not restarted
   // in a tight loop.
-  const patience = Math.min(30_000, report.failures * 2_000);
+  const patience = Math.max(
+    Math.min(30_000, report.failures * 2_000),
+    restartDelayMs(context, primary.name),
+  );
   if (context.heldFor(`restart:${primary.name}:${primary.restarts}`, true) < patience) return false;
   // Its disk may have gone back in time, so an election compares its WAL with the others' first.
   const elects = compares && report.verified !== true;
@@ -248,11 +254,13 @@ export function primaryDown(context: Context): boolean {
   const why =
     report.cleanStop === true
       ? 'it was shut down cleanly'
-      : spec.failover === 'manual'
-        ? 'failover is manual'
-        : patient
-          ? 'election_delay has not elapsed'
-          : `no replica can take over${whyNoReplica(context)}`;
+      : isFull
+        ? 'it has run out of space'
+        : spec.failover === 'manual'
+          ? 'failover is manual'
+          : patient
+            ? 'election_delay has not elapsed'
+            : `no replica can take over${whyNoReplica(context)}`;
   context.tell({
     level: report.cleanStop === true ? 'info' : 'warning',
     kind: 'primary-restart',

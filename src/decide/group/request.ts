@@ -31,6 +31,7 @@ import { ofResult, onData, onMembers } from '../operation/stored.ts';
 import type { Begun } from '../../model/operation.ts';
 import { failRestore } from './restore.ts';
 import { chooseOperation, refuseCancel } from '../operation/choose.ts';
+import { isFull, successorsOfFull, switchoverFromFull } from './full-disk.ts';
 
 /** What a change needs a restart for. */
 type Reasoned = { reason?: string };
@@ -169,19 +170,22 @@ function operationFor(
   switch (request.kind) {
     case 'switchover':
       refuseWithoutStorage(context, request.to);
+      refuseFull(context, request.to);
       // An orderly shutdown needs a primary that works.
       if (isFailoverDue(context)) {
         const to = request.to ?? candidates(context)[0]!;
         if (candidates(context).includes(to)) return { id, kind: 'promote', to, acceptLoss: false };
       }
       refuseIfHung(context, request.to);
-      return {
-        id,
-        kind: 'switchover',
-        from: presentPrimary(context),
-        to: switchoverTarget(context, request.to),
-        step: 'checkpoint',
-      };
+      return (
+        fromCrashedFull(context, request.to, id) ?? {
+          id,
+          kind: 'switchover',
+          from: presentPrimary(context),
+          to: switchoverTarget(context, request.to),
+          step: 'checkpoint',
+        }
+      );
     case 'promote': {
       known(context, [request.member]);
       if (
@@ -315,6 +319,22 @@ function refuseWithoutStorage(context: Context, wanted: string | null): void {
   }
 }
 
+function refuseFull(context: Context, wanted: string | null): void {
+  const able = candidates(context).filter((name) => (wanted ?? name) === name);
+  if (able.length > 0 && able.every((name) => isFull(context, name)))
+    throw new PgorbitError('unsafe', `${able[0]} cannot take over: its disk is full`, {
+      hint: 'Free space on it first; `pgorbit status` shows what takes it.',
+    });
+}
+
+/** The switchover from a primary that its full disk has stopped; null in any other case. */
+function fromCrashedFull(context: Context, wanted: string | null, id: string): Operation | null {
+  const { primary } = context.record;
+  if (primary === null || !isFull(context, primary) || context.report(primary)?.ready) return null;
+  const to = successorsOfFull(context, primary).find((name) => (wanted ?? name) === name);
+  return to === undefined ? null : switchoverFromFull(id, primary, to);
+}
+
 function refuseIfHung(context: Context, wanted: string | null): void {
   const { group, primary } = context.record;
   const able = candidates(context).filter((name) => (wanted ?? name) === name);
@@ -341,7 +361,9 @@ function presentPrimary(context: Context): string {
 
 function switchoverTarget(context: Context, wanted: string | null): string {
   if (wanted === null) {
-    const able = candidates(context).filter((name) => streams(context, name));
+    const able = candidates(context).filter(
+      (name) => streams(context, name) && !isFull(context, name),
+    );
     const best = able.find((name) => !isDamaged(context, name)) ?? able[0];
     if (best !== undefined) return best;
     const replicas = Object.values(context.record.members).filter(({ role }) => role === 'replica');

@@ -1,5 +1,14 @@
 import { describe, expect, it } from 'vitest';
-import { down, memberRecord, memberSpec, reportOn, Scene, LACKS_WAL } from './testing/build.ts';
+import {
+  down,
+  memberRecord,
+  memberSpec,
+  reportOn,
+  Scene,
+  FULL,
+  LACKS_WAL,
+  ROOMY,
+} from './testing/build.ts';
 import type { GroupRecord, OperateRequest, PromisedPosition } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { leaseMs, leaseOverMs } from './context.ts';
@@ -280,6 +289,29 @@ const TESTS: Record<string, () => void> = {
     expect(scene.wait(60_000), 'nobody has asked').toMatchObject({ primary: 'n1', term: 1 });
     scene.maintain({ kind: 'start', group: 'main', member: 'n1' });
     expect(scene.decide().promotion).toMatchObject({ phase: 'promise', restart: true });
+  },
+
+  'note-full-primary'() {
+    const scene = new Scene();
+    expect(scene.report('n1', FULL).decide().fullPrimary).toEqual({ member: 'n1' });
+    expect(scene.report('n1', ROOMY).decide().fullPrimary).toBeUndefined();
+  },
+  'primary-full'() {
+    const scene = new Quorum().report('n1', FULL);
+    expect(scene.wait(3_000).operation).toMatchObject({ kind: 'switchover', to: 'n2' });
+  },
+  'keep-full-primary'() {
+    const scene = new Quorum({ voters: [] }).report('n1', {
+      ...FULL,
+      ...down(false),
+      reached: 'stop',
+    });
+    scene.spec.commit = 'async';
+    expect(scene.wait(3_000).promotion?.phase).toBe('promise');
+    expect(scene.decide(15_000), 'the end of its WAL is unknown').toMatchObject({
+      primary: 'n1',
+      term: 3,
+    });
   },
 
   'primary-hung'() {

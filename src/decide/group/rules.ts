@@ -26,6 +26,7 @@ import { engineInManifest } from './upgrade.ts';
 import { followUpgrade } from './upgrade-followers.ts';
 import { settleVoters } from './voters.ts';
 import { caughtUp } from './witnesses.ts';
+import { keepFullPrimary, noteFullPrimary, primaryFull } from './full-disk.ts';
 
 /** Selects the rules that apply now. A primary that is stopped on request pauses its group. */
 export function rulesFor(context: Context): readonly Rule[] {
@@ -64,6 +65,10 @@ export const RULES: Rule[] = [
   { name: 'follow-upgrade', whilePaused: true, apply: followUpgrade },
   // `election_timeout` has changed, and no longer lease can be left.
   { name: 'timeout', whilePaused: true, apply: recordTimeout },
+  // The primary's disk has become full, or the primary works again.
+  { name: 'note-full-primary', whilePaused: true, apply: noteFullPrimary },
+  // A switchover from a full primary would lose commits, and is called off.
+  { name: 'keep-full-primary', whilePaused: true, apply: keepFullPrimary },
   // Local storage: enough members have promised the term, so it is known who has the most WAL.
   { name: 'elect', whilePaused: true, apply: elect },
   // The election does not end without a voter whose data were to be rewound or replaced.
@@ -72,6 +77,8 @@ export const RULES: Rule[] = [
   { name: 'promoted', whilePaused: true, apply: promoted },
   // The candidate crashed, failed or takes too long: another member, or the old primary, is tried.
   { name: 'promotion-failed', whilePaused: true, apply: promotionFailed },
+  // The primary's disk is full, and a replica has room: switch over.
+  { name: 'primary-full', apply: primaryFull },
   // The primary's postgres is down without having been asked to stop: restart it, or fail over.
   { name: 'primary-down', apply: primaryDown },
   // During a pause, a user has asked for the start of a primary whose WAL has to be compared first.

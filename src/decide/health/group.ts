@@ -78,7 +78,11 @@ function judgePrimary(look: Look, record: GroupRecord, name: string): Reason[] {
     ];
   }
   const hasCrashed = report?.cleanStop === false && !report.ended && report.state !== 'starting';
-  const how = hasCrashed ? 'it has crashed' : `it is ${primary?.state ?? 'missing'}`;
+  const how = report?.disk?.full
+    ? 'its disk is full'
+    : hasCrashed
+      ? 'it has crashed'
+      : `it is ${primary?.state ?? 'missing'}`;
   const own =
     primary?.state === 'unknown'
       ? primaryUnknown(look, primary)

@@ -111,6 +111,11 @@ export function usageWith(shares: Record<string, number>, record: GroupRecord | 
   return { members, occupied, hasRoom: true, hasSnapshots: true };
 }
 
+export const FULL: Partial<MemberReport> = { disk: { freeBytes: 0, totalBytes: 1e10, full: true } };
+export const ROOMY: Partial<MemberReport> = {
+  disk: { freeBytes: 5e9, totalBytes: 1e10, full: false },
+};
+
 /** A postgres that is down; `cleanStop` says whether it was shut down cleanly. */
 export const down = (cleanStop: boolean): Partial<MemberReport> => ({
   pid: null,
