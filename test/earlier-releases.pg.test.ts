@@ -21,6 +21,7 @@ import { agentOn, createVisits, machineWith, undisturbed, visitsAt } from './sup
 import { Writer } from './support/writer.ts';
 
 const RELEASES = [
+  { commit: '766d79d2', release: '0.3.0', hasRouter: true, canGoBack: true },
   { commit: '6e4bce50', release: '0.2.0', hasRouter: true, canGoBack: true },
   { commit: 'e0737a87', release: '0.1.0', hasRouter: true, canGoBack: true },
   { commit: '546ee18', release: '0.1.0', hasRouter: false, canGoBack: false },
@@ -124,7 +125,7 @@ for (const { commit, release, hasRouter, canGoBack } of RELEASES) {
         expect(await visitsAt(restored)).toEqual(visits);
       });
 
-      if (release !== '0.1.0')
+      if (release === '0.2.0')
         longTest(
           'a cluster named `builds` enforces its rules on request, and its branch gets an operator',
           async () => {
