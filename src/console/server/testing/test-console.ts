@@ -95,6 +95,9 @@ export class TestConsole {
     const cluster = {
       file: { cluster: CLUSTER_NAME, agents: [], remote: agents, founders: [] },
       callHost,
+      remote: agents,
+      ping: ({ host }: { host: string }) =>
+        callHost(host, 'GET /v1/ping', {} as never).catch(() => null),
       status: () => callHost('h1', 'GET /v1/status', {} as never),
       call: (name: string, request: never, options = {}) => callHost('h1', name, request, options),
     };
