@@ -53,7 +53,7 @@ export async function refuseAnsweringHosts(
       'unsafe',
       `not all other hosts of cluster ${spec.cluster} are lost: ${open.map(({ name, at }) => `${name} answers at ${at}`).join(', ')}; nothing was changed`,
       {
-        hint: 'run `pgorbit up` there: with a majority of its hosts the cluster goes on by itself. Otherwise turn that machine off for good',
+        hint: 'run `pgorbit up` there: with a majority of its hosts the cluster goes on by itself. If too few are left for that, stop it there with `pgorbit down` and disable its unit, or turn that machine off',
       },
     );
   const refusing = tried.filter(
