@@ -17,6 +17,8 @@ import { COLUMNS, type Table } from './admin-tables.ts';
 export const ADMIN_DATABASE = 'pgorbit';
 /** The application_name with which the agent logs in to a router. */
 export const AGENT_APPLICATION = 'pgorbit agent';
+/** The name under which the agent logs in only to see whether that works. It gets no session. */
+export const CHECK_APPLICATION = 'pgorbit check';
 const COMMANDS = ['PAUSE', 'RESUME', 'RELOAD'];
 /** These take the `pid` of SHOW CLIENTS. */
 const SIGNALS = ['CANCEL_CLIENT', 'KILL_CLIENT'];

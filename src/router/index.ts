@@ -1,6 +1,6 @@
 /** All that the rest of pgorbit may use of the router. */
 export { COLUMNS } from './admin-tables.ts';
-export { ADMIN_DATABASE, AGENT_APPLICATION } from './admin.ts';
+export { ADMIN_DATABASE, AGENT_APPLICATION, CHECK_APPLICATION } from './admin.ts';
 export { PREDECESSOR } from './channel.ts';
 export type { WaysConfig } from './login/ways.ts';
 export type { SupervisorFile } from './main.ts';

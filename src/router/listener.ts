@@ -4,7 +4,13 @@ import type { CancelKeys } from '../wire/cancel.ts';
 import type { ClientConnection } from '../wire/client.ts';
 import { forwardMessages, type DetachedSocket } from '../wire/forward.ts';
 import { ClientError, ServerConnection } from '../wire/server.ts';
-import { ADMIN_DATABASE, administer, AGENT_APPLICATION, type Administered } from './admin.ts';
+import {
+  ADMIN_DATABASE,
+  administer,
+  AGENT_APPLICATION,
+  CHECK_APPLICATION,
+  type Administered,
+} from './admin.ts';
 import type { Table } from './admin-tables.ts';
 import { answerCheck } from './health.ts';
 import type { Outage } from './login/outage.ts';
@@ -16,6 +22,8 @@ import type { ClientLogin } from './login/login.ts';
 import type { Logins } from './login/logins.ts';
 import { Meter, newTotals, type Totals } from './session/meter.ts';
 import type { Seats } from './login/seats.ts';
+import { NO_ROOM } from './servers/servers.ts';
+import { destroyIfLost } from '../wire/keepalive.ts';
 import type { Backend } from './servers/backend.ts';
 
 /** A session of a router or of a coordinator. */
@@ -85,7 +93,14 @@ export class Listener {
   /** `since` is performance.now() at the login. */
   readonly #sessions = new Map<
     ClientSession,
-    { login: ClientLogin; pid: number; address: string; port: number; since: number }
+    {
+      login: ClientLogin;
+      pid: number;
+      address: string;
+      port: number;
+      since: number;
+      socket: Socket;
+    }
   >();
   readonly #totals = new Map<string, Totals>();
   /** All client sockets, including those that have no session. */
@@ -152,6 +167,12 @@ export class Listener {
     for (const socket of this.#sockets) socket.destroy();
   }
 
+  /** Ends the sessions that hold something on a server, and whose clients' machines are lost. */
+  endLostSessions(): void {
+    for (const [{ backends }, { socket }] of this.#sessions)
+      if (backends.length > 0) destroyIfLost(socket);
+  }
+
   accept(socket: Socket): void {
     this.#sockets.add(socket);
     socket.on('close', () => this.#sockets.delete(socket));
@@ -195,6 +216,8 @@ export class Listener {
     if (socket.destroyed) return seats.leave();
     socket.on('close', () => seats.leave());
     if ('replication' in login.startup) return this.#replicate(client, login);
+    if (login.startup['application_name'] === CHECK_APPLICATION && facts.monitors)
+      return this.#check(client, login);
     const accepted = await sessions.open(login);
     login.hasBegun = true;
     let session: ClientSession | null = null;
@@ -212,13 +235,34 @@ export class Listener {
     if (!this.#totals.has(database)) this.#totals.set(database, newTotals());
     const meter = new Meter(this.#totals.get(database)!);
     const pid = key.readInt32BE();
-    session = accepted.start(client.detach(), meter, pid);
+    const detached = client.detach();
+    session = accepted.start(detached, meter, pid);
     const { remoteAddress: address = '', remotePort: port = 0 } = socket;
-    this.#sessions.set(session, { login, pid, address, port, since: performance.now() });
+    this.#sessions.set(session, {
+      login,
+      pid,
+      address,
+      port,
+      since: performance.now(),
+      socket: detached.socket,
+    });
     socket.once('close', () => {
       cancelKeys.revoke(key);
       this.#sessions.delete(session!);
     });
+  }
+
+  /** A full server is no fault of the router, and its own agent reports it. */
+  async #check(client: ServerConnection, login: ClientLogin): Promise<void> {
+    login.isCheck = true;
+    try {
+      (await this.#options.sessions.open(login)).abandon();
+    } catch (error) {
+      if (error !== NO_ROOM) throw error;
+    }
+    await client.welcome(ADMIN_PARAMETERS);
+    await client.next();
+    client.close();
   }
 
   #greetingOf(parameters: Accepted['parameters']): Buffer {

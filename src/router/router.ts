@@ -1,6 +1,7 @@
 /** Assembles the worker process of a router or a coordinator: a listener for each endpoint. */
 import type { Socket } from 'node:net';
 import { Lifecycle } from '../system/lifecycle.ts';
+import { PEER_CHECK_MS } from '../system/tcp.ts';
 import type { Account } from '../model/spec.ts';
 import { TopologyFollower } from '../topology/follow.ts';
 import type { GroupTopology, MemberTopology } from '../topology/topology.ts';
@@ -142,6 +143,9 @@ export class Router {
           administered,
         }),
       );
+    this.#life.every(PEER_CHECK_MS, 'looking for lost clients', () => {
+      for (const listener of this.#listeners.values()) listener.endLostSessions();
+    });
     new TopologyFollower({
       path: feed,
       onChange: ({ topology, connected }) => {

@@ -2,6 +2,7 @@
 import { createServer, type Server } from 'node:net';
 import { endWith, log } from '../system/companion-log.ts';
 import { giveUpRoot } from '../system/give-up-root.ts';
+import { loadSocketCalls } from '../system/tcp.ts';
 import { Channel, type Peer, type SupervisorCalls, type WorkerCalls } from './channel.ts';
 import { Router, type ServiceOf } from './router.ts';
 import { loadParser } from './sql/statement.ts';
@@ -14,6 +15,7 @@ const ORPHAN_MS = 100;
 export async function runWorker(serviceOf: ServiceOf): Promise<void> {
   await loadParser();
   const transport = await loadTransport(process.env['PGORBIT_TRANSPORT']);
+  loadSocketCalls();
   giveUpRoot();
   const borrowed: Server[] = [];
   let router: Router | undefined;

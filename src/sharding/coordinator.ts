@@ -154,6 +154,7 @@ export class Coordinator implements Sessions {
         const session = new Session({
           client,
           meter,
+          pid,
           gtm,
           nodes: this.#nodesFor(login, database),
           barrier: this.#barrier,

@@ -27,10 +27,8 @@ import type { CancelKeys } from './cancel.ts';
 import type { DetachedSocket } from './forward.ts';
 import { PROTOCOL_MINOR, parseSaslInitial, parseStartup, protocolVersion } from './frontend.ts';
 import { SCRAM_SHA_256, ScramServer, type ScramKeys, type Verifiers } from './scram.ts';
+import { keepAlive } from './keepalive.ts';
 import { readFrom, writerOf } from './direct-io.ts';
-
-/** Without probes, a client whose machine is gone would keep its session and its locks. */
-const KEEPALIVE_MS = 60_000;
 
 export interface ServerAuth {
   /** The password verifiers by user; null accepts all users without a password. */
@@ -131,7 +129,7 @@ export class ServerConnection {
   constructor(socket: Socket) {
     this.#socket = socket;
     socket.setNoDelay(true);
-    socket.setKeepAlive(true, KEEPALIVE_MS);
+    keepAlive(socket);
     this.#listen(socket);
   }
 
@@ -152,6 +150,11 @@ export class ServerConnection {
     this.#loggedIn = parameters !== null;
     if (this.#loggedIn) this.#leaveStrangers();
     return parameters;
+  }
+
+  /** Restarts the time limit of the handshake, because it is not the client that delays it. */
+  restartTimeout(): void {
+    strangers.get(this)?.refresh();
   }
 
   #leaveStrangers(): void {
@@ -368,7 +371,7 @@ export class ServerConnection {
       this.#leaveStrangers();
       this.#arrived();
     });
-    socket.on('end', () => socket.end());
+    socket.on('end', () => socket.allowHalfOpen || socket.end());
   }
 
   #arrived(): void {

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { chmod, mkdir } from '../../system/paths/fs.ts';
 import type { RouterReport } from '../../model/report.ts';
-import { AGENT_APPLICATION, type RouterConfig } from '../../router/index.ts';
+import { AGENT_APPLICATION, CHECK_APPLICATION, type RouterConfig } from '../../router/index.ts';
 import type { Companion } from '../../system/companion.ts';
 import { exists } from '../../system/durable.ts';
 import { toReport, type ErrorReport } from '../../system/errors.ts';
@@ -162,6 +162,7 @@ export class RouterRunner {
     database: string,
     signal?: AbortSignal,
     config = this.#config,
+    applicationName = AGENT_APPLICATION,
   ): Promise<ClientConnection | null> {
     const first = config?.endpoints[0];
     if (config === null || first === undefined || this.#own.process === null) return null;
@@ -170,7 +171,7 @@ export class RouterRunner {
         host: this.#options.address?.() ?? first.host,
         port: first.port,
         ...config.account,
-        applicationName: AGENT_APPLICATION,
+        applicationName,
         parameters: { database },
         remoteTls: config.remoteTls ?? undefined,
         timeoutMs: LOGIN_MS,
@@ -186,7 +187,7 @@ export class RouterRunner {
   /** Logs in like a client, because a running router may still be unable to reach a server. */
   async #logIn(config: RouterConfig): Promise<void> {
     try {
-      (await this.connect('postgres', undefined, config))?.destroy();
+      (await this.connect('postgres', undefined, config, CHECK_APPLICATION))?.destroy();
       // Not earlier: a router that keeps logins waiting would look healthy during each attempt.
       this.#error = null;
     } catch (error) {

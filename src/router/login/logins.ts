@@ -84,7 +84,7 @@ export class Logins {
       },
       users: {
         get: async () => {
-          found = await this.#read(query);
+          found = await this.#read(query, client);
           return this.#verifierOf(query.user, found.facts);
         },
       },
@@ -108,10 +108,16 @@ export class Logins {
   }
 
   /** While no server answers, clients with the last known password may wait for one. */
-  async #read(query: FactsQuery): Promise<{ facts: LoginFacts; isCurrent: boolean }> {
+  async #read(
+    query: FactsQuery,
+    client: ServerConnection,
+  ): Promise<{ facts: LoginFacts; isCurrent: boolean }> {
     const { user } = query;
     try {
-      const facts = await this.#options.servers.facts(query);
+      const facts = await this.#options.servers.facts(query, () => {
+        client.restartTimeout();
+        return !client.closed && !this.#known.has(user);
+      });
       // Unknown users are not kept, because unauthenticated clients can send any number of names.
       if (facts.verifier === null) this.#known.delete(user);
       else remember(this.#known, user, facts);

@@ -1,16 +1,20 @@
 /**
  * The pool of connections to one server. A session keeps its connection until the pool runs out;
  * then the session that has rested (been idle outside a transaction) longest releases its own.
+ * While the server refuses further connections, sessions share those that the pool has, or wait.
  */
+import { once } from 'node:events';
 import { PgorbitError } from '../../system/errors.ts';
-import { UpstreamError } from '../../wire/client.ts';
+import { isFull, Refusals, RETRY_FULL_MS, type Counted, type Refusal } from './refusals.ts';
 import type { Backend } from './backend.ts';
 import { checkSpent, NO_STATE, type SessionState } from '../session/session-state.ts';
 
 /** A class of interchangeable connections. Sessions share only connections of the same kind. */
-export interface Kind {
+export interface Kind extends Counted {
   /** Equal for equal users, databases and startup parameters. */
   key: string;
+  /** Whether another server will do, so that an empty pool passes a refusal on. */
+  hasAlternative?: boolean;
   open(signal: AbortSignal): Promise<Backend>;
 }
 
@@ -43,17 +47,31 @@ const vacated = (): PgorbitError =>
 
 /** For how long #opensEnough() limits the number of connections that are opened concurrently. */
 const HEAD_START_MS = 200;
-const FULL_MS = 1_000;
 /** How long a connection attempt may continue after the session's wait has timed out. */
 const OPEN_MS = 1_000;
 
-/** too_many_connections in "PostgreSQL Error Codes": the limit of the server, a role or a database. */
-const isFull = (error: unknown): boolean =>
-  error instanceof UpstreamError && error.state === '53300';
+/**
+ * Sessions that have rested this long give their connections back, until the pool is down to a
+ * fraction of its limit. The few sessions of a quiet router thus keep their processes.
+ */
+const IDLE_MS = 20_000;
+const KEPT_FRACTION = 0.2;
+/** A server with fewer unused connections is crowded. */
+const CROWDED_BELOW = 3;
+/** There, connections are given back after this time, except one each for a few kinds with clients. */
+const CROWDED_IDLE_MS = 900;
+const CROWDED_KEPT = 3;
+/**
+ * Other routers may be waiting for a full server. A busy pool therefore closes a fraction of its
+ * connections now and then, and gives them time to try. Large pools give more, so the shares even out.
+ */
+const SHARE = { everyMs: 3_000, fraction: 0.1, holdOffMs: 1_200 };
 
 export class BackendPool {
   /** The maximum number of connections. If it is lowered, the pool shrinks as sessions rest. */
   limit: number;
+  /** How many more connections the server accepted at the last look. */
+  room = Infinity;
   /** The keys of the kinds whose connections may all have been closed for other reasons than disuse. */
   readonly displaced = new Set<string>();
   /** The connections that are open, with the keys of their kinds. */
@@ -68,10 +86,16 @@ export class BackendPool {
   #serving = false;
   /** Whether something has changed since the first waiting session could not be served. */
   #changed = false;
-  /** The number of connections, including those that are being opened. */
+  /** The number of connections, including those that are being opened, and #abandoned. */
   #count = 0;
-  /** After a too_many_connections error, the pool does not grow until this time. */
-  #fullUntil = 0;
+  /** The closed connections whose server processes still work. */
+  readonly #abandoned = new Set<Backend>();
+  readonly #refusals = new Refusals();
+  /** The time of the last sweep(), which is exact enough for idle times. */
+  #now = performance.now();
+  /** How many connections are still to be closed for SHARE, and when that was decided. */
+  #owed = 0;
+  #sharedAt = 0;
   /** performance.now() when the pool last began to open a connection while it was empty. */
   #firstAt = 0;
 
@@ -90,6 +114,13 @@ export class BackendPool {
   }
   get waiting(): number {
     return this.#waiting.length;
+  }
+  get isCrowded(): boolean {
+    return this.room < CROWDED_BELOW;
+  }
+  /** The time at which the first session's wait times out. */
+  get firstTimeout(): number {
+    return this.#waiting[0]?.until ?? Infinity;
   }
 
   countOf(key: string): number {
@@ -118,31 +149,61 @@ export class BackendPool {
    * @param attended the keys of the kinds whose last connection stays open
    */
   sweep(now: number, unusedMs: number, attended?: ReadonlyMap<string, unknown>): void {
+    this.#now = now;
+    this.#refusals.expire(now);
     for (const { until, reject } of this.#waiting) if (until <= now) reject(TIMED_OUT);
     this.#waiting = this.#waiting.filter(({ until }) => until > now);
     for (const [{ until }, opening] of this.#opening)
       if (until + OPEN_MS <= now) opening.abort(TIMED_OUT);
     for (const key of this.displaced) if (!attended?.has(key)) this.displaced.delete(key);
     for (const free of this.#free) free.since ??= now;
-    for (const { backend, key } of this.#free.filter(({ since }) => now - since! >= unusedMs))
-      if (!attended?.has(key) || this.countOf(key) > 1) backend.terminate();
+    if (this.isCrowded) this.#closeSpare(attended);
+    else
+      for (const { backend, key } of this.#free.filter(({ since }) => now - since! >= unusedMs))
+        if (!attended?.has(key) || this.countOf(key) > 1) backend.terminate();
     while (this.#count > this.limit && this.#free.length > 0) this.#free[0]!.backend.terminate();
+    this.#share();
     let excess = this.#count - this.limit;
+    const [idleMs, kept] = this.isCrowded
+      ? [CROWDED_IDLE_MS, 0]
+      : [IDLE_MS, Math.ceil(this.limit * KEPT_FRACTION)];
+    let spare = this.#keys.size - this.#free.length - kept;
     for (const backend of this.#resting)
-      if ((excess -= 1) < 0) backend.user?.mayBeIdle?.();
-      else {
+      if ((excess -= 1) >= 0 || (now - backend.restedAt >= idleMs && (spare -= 1) >= 0)) {
         this.#resting.delete(backend);
         void backend.user?.yieldBackend();
-      }
+      } else backend.user?.mayBeIdle?.();
     this.#serve();
+  }
+
+  /** Closes the free connections on a crowded server. A client might not get its last one back. */
+  #closeSpare(attended?: ReadonlyMap<string, unknown>): void {
+    const kept = new Set<string>();
+    for (const { backend, key, since } of this.#free.toReversed())
+      if (attended?.has(key) && !kept.has(key) && kept.size < CROWDED_KEPT) kept.add(key);
+      else if (since !== this.#now) {
+        this.displaced.add(key);
+        backend.terminate();
+      }
+  }
+
+  /** Only connections that change hands count, and the last of them stays. */
+  #share(): void {
+    if (this.room > 0) this.#owed = 0;
+    if (this.room > 0 || this.#now - this.#sharedAt < SHARE.everyMs) return;
+    const since = Math.max(this.#sharedAt, this.#now - 2 * SHARE.everyMs);
+    const busy = this.backends.filter(({ restedAt }) => restedAt >= since).length;
+    this.#sharedAt = this.#now;
+    if (busy > 1) this.#owed = Math.ceil(busy * SHARE.fraction);
   }
 
   /** Records that the connection's session is resting, so it may be asked to release it. */
   rests(backend: Backend): void {
     const isScarce = this.#count >= this.limit;
+    backend.restedAt = this.#now;
     // The order matters only when connections are scarce.
     if (isScarce) this.#resting.delete(backend);
-    if (backend.retired || (isScarce && this.#waiting.length > 0))
+    if (backend.retired || this.#owed > 0 || (isScarce && this.#waiting.length > 0))
       void backend.user?.yieldBackend();
     else {
       this.#resting.add(backend);
@@ -178,6 +239,13 @@ export class BackendPool {
   #offer(backend: Backend, key: string): void {
     if (backend.retired || backend.closed || backend.isSpent || this.#count > this.limit)
       return this.#displace(backend);
+    if (this.#owed > 0) {
+      this.#owed -= 1;
+      if (this.#keys.size > CROWDED_KEPT || this.countOf(key) > 1) {
+        this.#refusals.holdOff(performance.now() + SHARE.holdOffMs);
+        return this.#displace(backend);
+      }
+    }
     const first = this.#waiting[0];
     if (first?.kind.key === key && !first.left.needsNewProcess && backend.state === NO_STATE)
       this.#waiting.shift()!.resolve(backend);
@@ -200,7 +268,7 @@ export class BackendPool {
   /** Closes all connections at once. Their sessions learn that the server is lost. */
   close(): void {
     this.vacate();
-    for (const backend of this.#keys.keys()) backend.cut();
+    for (const backend of [...this.#keys.keys(), ...this.#abandoned]) backend.cut();
   }
 
   /** Serves the waiting sessions, as far as possible. To be called after every change. */
@@ -215,13 +283,18 @@ export class BackendPool {
   async #serveAll(): Promise<void> {
     while (this.#changed) {
       this.#changed = false;
-      for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
-        if (this.#reuse(next)) this.#waiting.shift();
+      for (let at = 0; at < this.#waiting.length;) {
+        const next = this.#waiting[at]!;
+        if (this.#reuse(next)) this.#dequeue(at);
         else if (this.#opensEnough()) break;
-        else if (this.#open(next)) this.#waiting.shift();
+        else if (this.#open(next)) this.#dequeue(at);
         else {
-          const resting = this.#longestResting(next.kind.key);
-          if (resting === undefined) break;
+          const resting = this.#longestResting(next.kind);
+          if (resting === undefined) {
+            if (!this.#refusals.arePartial) break;
+            at += 1;
+            continue;
+          }
           this.#resting.delete(resting);
           const yielded = resting.user?.yieldBackend();
           if (resting.user !== null) await yielded;
@@ -229,6 +302,11 @@ export class BackendPool {
       }
     }
     this.#serving = false;
+  }
+
+  #dequeue(at: number): void {
+    if (at === 0) this.#waiting.shift();
+    else this.#waiting.splice(at, 1);
   }
 
   #reuse({ kind, left, resolve, reject }: Waiting): boolean {
@@ -269,31 +347,37 @@ export class BackendPool {
 
   #open(waiting: Waiting): boolean {
     const { kind, resolve, reject } = waiting;
-    if (this.#count >= this.limit || (this.#count > 0 && performance.now() < this.#fullUntil)) {
+    const passesOn = (): boolean => kind.hasAlternative === true && this.#count === 0;
+    const refusal = passesOn() ? undefined : this.#refusals.of(kind);
+    let vacating: Promise<unknown> | undefined;
+    if (this.#count >= this.limit || performance.now() < (refusal?.retryAt ?? 0)) {
       // Make room by closing a free connection of another kind.
-      const other = this.#free.shift();
+      const other = this.#free.find(({ backend }) => makesRoom(backend, refusal));
       if (other === undefined) return false;
-      this.#displace(other.backend);
-    }
+      if (refusal === undefined && !this.isCrowded) this.#displace(other.backend);
+      else {
+        // The server has room only when that process has exited.
+        this.displaced.add(other.key);
+        vacating = other.backend.abandon();
+      }
+    } else if (refusal !== undefined) refusal.retryAt = performance.now() + RETRY_FULL_MS;
     if (this.#count === 0) this.#firstAt = performance.now();
     this.#count += 1;
     const opening = new AbortController();
     const { signal } = opening;
     this.#opening.set(waiting, opening);
-    kind.open(signal).then(
+    const opened =
+      vacating === undefined
+        ? kind.open(signal)
+        : Promise.race([vacating, once(signal, 'abort')]).then(() => kind.open(signal));
+    opened.then(
       (backend) => {
+        if (refusal !== undefined && vacating === undefined) refusal.retryAt = performance.now();
         this.#opening.delete(waiting);
         backend.retired = signal.aborted;
         for (const [other, key] of this.#keys) if (key === kind.key) backend.code = other.code;
         this.#keys.set(backend, kind.key);
-        backend.onClosed(() => {
-          this.#keys.delete(backend);
-          this.#resting.delete(backend);
-          const free = this.#free.findIndex((one) => one.backend === backend);
-          if (free >= 0) this.#free.splice(free, 1);
-          this.#count -= 1;
-          this.#serve();
-        });
+        backend.onClosed(() => this.#closed(backend));
         resolve(backend);
         this.#serve();
       },
@@ -301,8 +385,8 @@ export class BackendPool {
         this.#count -= 1;
         this.#opening.delete(waiting);
         if (signal.aborted) reject(signal.reason);
-        else if (this.#count > 0 && isFull(error)) {
-          this.#fullUntil = performance.now() + FULL_MS;
+        else if (isFull(error) && !passesOn()) {
+          this.#refusals.note(error, kind, performance.now());
           this.#waiting.unshift(waiting);
         } else reject(error);
         this.#serve();
@@ -311,16 +395,36 @@ export class BackendPool {
     return true;
   }
 
-  /** Prefers a connection of the kind `key`, because any other would have to be reopened. */
-  #longestResting(key: string): Backend | undefined {
+  #closed(backend: Backend): void {
+    this.#keys.delete(backend);
+    this.#resting.delete(backend);
+    const free = this.#free.findIndex((one) => one.backend === backend);
+    if (free >= 0) this.#free.splice(free, 1);
+    const ended = (): void => {
+      this.#abandoned.delete(backend);
+      this.#count -= 1;
+      this.#serve();
+    };
+    if (backend.countsUntil === null) return ended();
+    this.#abandoned.add(backend);
+    void backend.countsUntil.then(ended);
+  }
+
+  /** Prefers a connection of this kind, because any other would have to be reopened. */
+  #longestResting(kind: Kind): Backend | undefined {
+    const { key } = kind;
+    const refusal = this.#refusals.of(kind);
     let first: Backend | undefined;
     for (const backend of this.#resting) {
       if (this.#keys.get(backend) === key) return backend;
-      first ??= backend;
+      if (first === undefined && makesRoom(backend, refusal)) first = backend;
     }
     return first;
   }
 }
+
+const makesRoom = ({ login, database }: Backend, refusal: Refusal | undefined): boolean =>
+  refusal?.covers({ user: login, database }) ?? true;
 
 async function reset(backend: Backend): Promise<void> {
   backend.prepared.clear();

@@ -13,6 +13,7 @@ import {
 import { UpstreamError, type ClientConnection } from '../../wire/client.ts';
 import { readFrom, writerOf } from '../../wire/direct-io.ts';
 import { query } from '../../wire/frontend.ts';
+import { keepAlive } from '../../wire/keepalive.ts';
 import { CANCELED } from '../client-errors.ts';
 import type { Conversation } from '../session/conversation.ts';
 import type { Prepared } from '../session/prepared.ts';
@@ -79,6 +80,8 @@ type Due = 'query' | 'sync' | 'close' | { name: string; hidden: boolean } | OwnR
 
 const HEAD = 5;
 const TERMINATE = Buffer.from('X\0\0\0\x04');
+/** A server that sends this much to nobody notices a closed socket at its next write. */
+const MOST_DISCARDED = 1024 * 1024;
 /** Marks a prepared statement whose definition is unknown. It equals no real Parse message. */
 const UNKNOWN = Buffer.from('?');
 /** The encodings in which the byte of a backslash can be part of another character. */
@@ -102,8 +105,8 @@ const tableOf = (types: string): boolean[] =>
  * without a name above are BindComplete, ParameterDescription, RowDescription, NoData,
  * EmptyQueryResponse and PortalSuspended.
  */
-const READ = tableOf('ZENS13GC2tTnIs');
-const READ_WITH_ROWS = tableOf('ZENS13GC2tTnIsD');
+const READ = tableOf('ZENS13GC2tTnIsA');
+const READ_WITH_ROWS = tableOf('ZENS13GC2tTnIsAD');
 
 export class Backend {
   readonly connection: ClientConnection;
@@ -143,6 +146,16 @@ export class Backend {
   failed = false;
   /** performance.now() when the server last reported a canceled statement. */
   canceledAt = -Infinity;
+  /** Roughly performance.now() when its session last rested. */
+  restedAt = 0;
+  /** If set, the connection keeps its place in the pool until then, even if it is closed. */
+  countsUntil: Promise<unknown> | null = null;
+  /** The process ID that notifications from this process are to name; 0 for its real one. */
+  senderPid = 0;
+  /** The clients' connections to the same server, by their real process IDs. */
+  senders: ReadonlyMap<number, Pick<Backend, 'senderPid'>> | null = null;
+  /** How many bytes have arrived since abandon(); null before. */
+  #discarded: number | null = null;
   readonly #socket: Socket;
   readonly #write: (bytes: Buffer) => boolean;
   /** The messages that cork() holds back. */
@@ -192,6 +205,11 @@ export class Backend {
   /** Whether everything that was sent has been answered. */
   get isAnswered(): boolean {
     return this.#due.length === 0;
+  }
+
+  /** Whether only a part of a message has been passed on. */
+  get isMidMessage(): boolean {
+    return this.#left > 0;
   }
 
   onClosed(listener: () => void): void {
@@ -270,7 +288,7 @@ export class Backend {
   }
 
   pause(): void {
-    this.#socket.pause();
+    if (!this.closed) this.#socket.pause();
   }
   resume(): void {
     if (this.#socket.isPaused()) this.#socket.resume();
@@ -286,10 +304,47 @@ export class Backend {
   }
   /** Closes the connection as if the server had done so. */
   cut(): void {
+    this.#socket.destroy();
     this.#close(null);
   }
 
+  /**
+   * Like cut(), but the server finishes what it has been sent. A cancel request could end the wait
+   * for a quorum, and so show a commit that no replica has.
+   * @param hangsUp lets the server notice at once that its client has gone, so that it ends the
+   * statement where that is safe (client_connection_check_interval)
+   * @returns resolves when the server process has exited
+   */
+  abandon(hangsUp = false): Promise<unknown> {
+    if (this.closed) return Promise.resolve();
+    const exited = new Promise((resolve) => this.#socket.once('close', resolve));
+    this.#discarded = 0;
+    if (hangsUp) this.#socket.end();
+    else this.#write(TERMINATE);
+    this.resume();
+    this.#close(null);
+    return exited;
+  }
+
+  /** Abandons `running`. This connection is not used again, and counts until they have ended. */
+  standFor(running: readonly Backend[], hangsUp: boolean): void {
+    if (running.length === 0) return;
+    let count!: (exits: Promise<unknown>) => void;
+    this.countsUntil = new Promise((resolve) => (count = resolve));
+    this.retired = true;
+    count(Promise.all(running.map((backend) => backend.abandon(hangsUp))));
+  }
+
+  /** Makes the connection outlast as long a silence as the server's end of it does. */
+  keepAlive(): void {
+    keepAlive(this.#socket);
+  }
+
   #receive(chunk: Buffer): void {
+    if (this.#discarded !== null) {
+      if ((this.#discarded += chunk.length) > MOST_DISCARDED) this.#socket.destroy();
+      return;
+    }
     const bytes = this.#held === null ? chunk : Buffer.concat([this.#held, chunk]);
     this.#held = null;
     let at = Math.min(this.#left, bytes.length);
@@ -369,6 +424,9 @@ export class Backend {
       const { name, value } = parseParameterStatus(bytes.subarray(from, end));
       this.parameters.set(name, value);
       this.#reported = this.#misreads = null;
+    } else if (type === NOTIFICATION) {
+      const pid = this.senders?.get(bytes.readInt32BE(from))?.senderPid ?? 0;
+      if (pid !== 0) bytes.writeInt32BE(pid, from);
     } else if (type === ERROR) {
       this.copiesIn = false;
       this.failed = true;
@@ -388,7 +446,7 @@ export class Backend {
 
   /** Shows a message to the session's conversation. Returns whether it is for the client. */
   #tell(type: number, bytes: Buffer, from: number, end: number): boolean {
-    if (type === STATUS) return true;
+    if (type === STATUS || type === NOTIFICATION) return true;
     const heard =
       this.user?.conversation?.hear(String.fromCharCode(type), bytes, from, end) ?? true;
     if (typeof heard === 'boolean') return heard;
@@ -427,7 +485,7 @@ export class Backend {
   #close(error: ServerError | null): void {
     if (this.closed) return;
     this.closed = true;
-    this.#socket.destroy();
+    if (this.#discarded === null) this.#socket.destroy();
     const { user } = this;
     this.user = null;
     const unanswered = this.#due.filter((due) => due === 'query' || due === 'sync').length;

@@ -7,6 +7,7 @@ import { parseLsn, type Lsn } from '../../system/lsn.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
 import type { Backend } from './backend.ts';
+import { isFull, RETRY_FULL_MS } from './refusals.ts';
 import { quoteLiteral } from '../../engine/quote.ts';
 import { FACTS_SQL, factsOf, type FactsQuery, type LoginFacts } from '../login/login-facts.ts';
 import { numbered } from '../../wire/own-settings.ts';
@@ -30,6 +31,9 @@ const POSITION = `select case when pg_catalog.pg_is_in_recovery() then pg_catalo
  */
 const COUNTED_POSITION = `${POSITION} from pg_catalog.pg_am limit 1`;
 const COUNT_EVERY_MS = 400;
+const ROOM = `select current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
+  - coalesce(current_setting('reserved_connections', true), '0')::int - count(*)
+  from pg_stat_get_activity(null) where backend_type = 'client backend'`;
 const EXECUTE = 'execute facts';
 const SETTINGS = 'set plan_cache_mode = force_generic_plan; set jit = off';
 
@@ -54,6 +58,8 @@ export class Probe {
   /** The last answer about a login. The next is usually equal, and need not be interpreted again. */
   #last: { row: Rows[number]; facts: LoginFacts } = { row: [], facts: factsOf([]) };
   #closed = false;
+  /** The last refusal of a full server. It answers the questions of the next moments, too. */
+  #refused: { error: unknown; until: number } = { error: null, until: 0 };
   #countedAt = performance.now();
 
   constructor(connect: (signal: AbortSignal) => Promise<Backend>) {
@@ -70,6 +76,14 @@ export class Probe {
     const sql = counts ? COUNTED_POSITION : POSITION;
     const [[position] = []] = await within(POSITION_MS, this.#ask(sql));
     return withoutPageHeader(parseLsn(position ?? '0/0'));
+  }
+
+  /** How many more connections the server accepts from ordinary roles; Infinity if it does not say. */
+  room(): Promise<number> {
+    return this.#ask(ROOM).then(
+      ([row]) => Number(row?.[0]),
+      (error: unknown) => (isFull(error) ? 0 : Infinity),
+    );
   }
 
   /** Returns facts that were read after this call. */
@@ -137,6 +151,7 @@ export class Probe {
 
   async #run(sql: string): Promise<Rows> {
     if (this.#closed) throw new PgorbitError('host-unreachable', 'the server is not used any more');
+    if (performance.now() < this.#refused.until) throw this.#refused.error;
     const opened = (this.#backend ??= this.#open());
     let backend: Backend | undefined;
     try {
@@ -149,6 +164,7 @@ export class Probe {
       this.isLost = false;
       return rows;
     } catch (error) {
+      if (isFull(error)) this.#refused = { error, until: performance.now() + RETRY_FULL_MS };
       const isRefusal = error instanceof UpstreamError || error instanceof ClientError;
       const hasAnswered = backend !== undefined && isRefusal;
       if (!hasAnswered && this.#backend === opened) {

@@ -12,6 +12,7 @@ import { Backend } from './backend.ts';
 import { BackendPool, TIMED_OUT, type Kind } from './backend-pool.ts';
 import type { FactsQuery, LoginFacts } from '../login/login-facts.ts';
 import { Probe } from './probe.ts';
+import { isFull, RETRY_FULL_MS } from './refusals.ts';
 import { hasSnapshot } from './snapshots.ts';
 import { NO_STATE, type SessionState } from '../session/session-state.ts';
 import type { Table } from '../admin-tables.ts';
@@ -56,6 +57,8 @@ export interface Login {
   database?: string;
   /** Whether the client is to take each server for the primary. */
   hidesReplicas?: boolean;
+  /** Set for the agent's check, which must take nothing from the clients. */
+  isCheck?: boolean;
   connect(server: Target, signal: AbortSignal): Promise<ClientConnection>;
 }
 
@@ -67,6 +70,9 @@ export interface Target extends ServerAddress {
 
 /** What Login.connect() throws for a replica that has not replayed a change of role or database. */
 export const REPLICA_BEHIND = new Error('the replica is behind');
+
+/** What acquire() throws for a check if the server has no connection to spare. */
+export const NO_ROOM = new Error('the server has no connection to spare');
 
 export type Need = 'write' | 'read';
 
@@ -101,6 +107,8 @@ interface Server {
   /** The connections for urgent wishes. */
   reserve: BackendPool;
   probe: Probe;
+  /** Backend.senders of its connections. */
+  senders: Map<number, Backend>;
   /**
    * Is added to its WAL positions. After a restore or a rollback, LSNs go back, but what the router
    * and its sessions remember must still lie before every new position.
@@ -116,6 +124,11 @@ interface Server {
 }
 
 const LOOK_MS = 500;
+const ROOM_MS = 1_000;
+/** The agent's check fails once a client has waited this long for a connection. */
+const CHECK_WAIT_MS = 3_000;
+/** A notification may arrive this long after the connection of its sender was closed. */
+const SENDER_MS = 5_000;
 const DRAIN_MS = 20;
 const RETRY_MS = 50;
 /** How long a session waits for its new replica to replay what it may have seen elsewhere. */
@@ -157,6 +170,11 @@ export class Servers {
     this.#connections = options.connections;
     this.#unusedMs = options.unusedMs ?? Infinity;
     this.#life.every(LOOK_MS, 'the lag of the replicas', () => this.#look());
+    this.#life.every(ROOM_MS, 'the room on the servers', () => {
+      for (const { pool, probe } of this.#servers.values())
+        if (pool.size + pool.waiting > 0 || pool.isCrowded)
+          void probe.room().then((room) => (pool.room = room));
+    });
     this.#life.every(LOOK_MS, 'the time limits of the pools', () => {
       const now = performance.now();
       for (const pool of this.#allPools())
@@ -184,7 +202,7 @@ export class Servers {
   /** A connection that an administrator has terminated is not replaced: the database is to be dropped. */
   #reconnect(): void {
     const server = this.#primary;
-    if (server === null || this.#paused) return;
+    if (server === null || this.#paused || server.pool.isCrowded) return;
     const { pool } = server;
     for (const key of pool.displaced) {
       const [login] = this.#attended.get(key) ?? [];
@@ -192,7 +210,7 @@ export class Servers {
       if (isMissing && pool.size + pool.waiting >= pool.limit) continue;
       pool.displaced.delete(key);
       if (!isMissing) continue;
-      const kind: Kind = { key, open: (signal) => this.#open(login, server, signal) };
+      const kind = this.#kindOf(login, server);
       pool.acquire(kind, { state: NO_STATE }, performance.now() + LOGIN_MS).then(
         (backend) => pool.release(backend, true),
         (error: unknown) => isUnreachable(error) && pool.displaced.add(key),
@@ -281,6 +299,7 @@ export class Servers {
       pool: new BackendPool(this.#connections),
       reserve: new BackendPool(Infinity),
       probe: new Probe(async (signal) => new Backend(await this.#options.probe(address, signal))),
+      senders: new Map(),
       base: BigInt(this.#restores) << 64n,
       position: 0n,
       lagMs: 0,
@@ -295,7 +314,8 @@ export class Servers {
    * @throws ClientError and UpstreamError, for the client
    */
   async acquire(login: Login, wish: Wish): Promise<Backend> {
-    const until = performance.now() + this.#options.waitMs;
+    const until =
+      performance.now() + (login.isCheck === true ? 2 * CHECK_WAIT_MS : this.#options.waitMs);
     let last: unknown = null;
     let { need } = wish;
     if (wish.snapshot !== undefined && this.#withdrawn.size > 0) {
@@ -311,7 +331,8 @@ export class Servers {
         continue;
       }
       try {
-        const kind: Kind = { key: login.key, open: (signal) => this.#open(login, server, signal) };
+        if (login.isCheck === true) return await this.#openForCheck(login, server);
+        const kind = this.#kindOf(login, server, reader !== null && this.#primary !== null);
         const backend = await (wish.isUrgent === true ? server.reserve : server.pool).acquire(
           kind,
           wish,
@@ -344,6 +365,7 @@ export class Servers {
     if (this.#primary === null || this.#paused || last !== null) throw this.#noServer();
     throw new ClientError('53300', 'all server connections are in use', {
       detail: `No connection became free within ${this.#options.waitMs / 1000} s.`,
+      hint: 'End long transactions, or raise the limit that is reached: "connections" of the router, max_connections, or the CONNECTION LIMIT of the role or database.',
     });
   }
 
@@ -360,7 +382,7 @@ export class Servers {
       const present = [...this.#servers.values()].find((one) => one.address === address);
       const server = present ?? this.#newServer(address, false);
       if (present === undefined) this.#former.add(server);
-      const kind: Kind = { key: login.key, open: (signal) => this.#open(login, server, signal) };
+      const kind = this.#kindOf(login, server);
       // A connection of the reserve is given up at the end of its transaction.
       const pool = present?.pool ?? server.reserve;
       const backend = await pool.acquire(kind, wish, until).catch(() => null);
@@ -368,6 +390,29 @@ export class Servers {
       return backend;
     }
     return null;
+  }
+
+  #kindOf(login: Login, server: Server, hasAlternative = false): Kind {
+    const { key, user, database = '' } = login;
+    return {
+      key,
+      user,
+      database,
+      hasAlternative,
+      open: (signal) => this.#open(login, server, signal),
+    };
+  }
+
+  /** The connection belongs to no pool, and release() closes it. */
+  async #openForCheck(login: Login, server: Server): Promise<Backend> {
+    const { pool } = server;
+    if (pool.isCrowded) throw NO_ROOM;
+    const waitedMs = performance.now() + this.#options.waitMs - pool.firstTimeout;
+    if (pool.size >= pool.limit && waitedMs > CHECK_WAIT_MS)
+      throw new ClientError('53300', 'all server connections are in use, and clients wait');
+    return this.#open(login, server, AbortSignal.timeout(CHECK_WAIT_MS)).catch((error: unknown) => {
+      throw isFull(error) ? NO_ROOM : error;
+    });
   }
 
   async #open(login: Login, server: Server, signal: AbortSignal): Promise<Backend> {
@@ -378,6 +423,17 @@ export class Servers {
     const backend = new Backend(connection, login.user, address.member, !isPrimary);
     backend.database = login.database ?? '';
     this.#serverOf.set(backend, server);
+    // A coordinator's own connections hold locks, whose loss it must notice before the server does.
+    if (login.user === '') return backend;
+    // A lost primary is replaced, whereas only a timeout ends a read on a lost replica.
+    if (isPrimary) backend.keepAlive();
+    const { senders } = server;
+    const { pid } = connection;
+    backend.senders = senders.set(pid, backend);
+    const forget = (): boolean => senders.get(pid) === backend && senders.delete(pid);
+    backend.onClosed(() =>
+      backend.senderPid === 0 ? forget() : setTimeout(forget, SENDER_MS).unref(),
+    );
     return backend;
   }
 
@@ -440,7 +496,8 @@ export class Servers {
     const server = this.#serverOf.get(backend);
     if (server === undefined) return;
     const pool = server.reserve.has(backend) ? server.reserve : server.pool;
-    pool.release(backend, usable && !this.#former.has(server));
+    if (pool.has(backend)) pool.release(backend, usable && !this.#former.has(server));
+    else backend.terminate();
   }
 
   /**
@@ -485,9 +542,12 @@ export class Servers {
     }));
   }
 
-  /** Asks the primary, or else a replica. Retries while none answers, and throws the last error. */
-  facts(query: FactsQuery): Promise<LoginFacts> {
-    return this.#ask((probe) => probe.facts(query));
+  /**
+   * Asks the primary, or else a replica. Retries while none answers, and throws the last error.
+   * @param waitsForRoom is asked again and again while the servers are full
+   */
+  facts(query: FactsQuery, waitsForRoom?: () => boolean): Promise<LoginFacts> {
+    return this.#ask((probe) => probe.facts(query), waitsForRoom);
   }
 
   /** Whether the user has the role, directly or not. Waits like facts(). */
@@ -500,11 +560,16 @@ export class Servers {
     return this.#ask((probe) => probe.matches(word, name));
   }
 
-  async #ask<T>(question: (probe: Probe) => Promise<T>): Promise<T> {
-    const until = performance.now() + Math.min(this.#options.waitMs, LOGIN_MS);
+  async #ask<T>(
+    question: (probe: Probe) => Promise<T>,
+    waitsForRoom = (): boolean => true,
+  ): Promise<T> {
+    const began = performance.now();
+    let until = began + Math.min(this.#options.waitMs, LOGIN_MS);
     let last: unknown = null;
     do {
       const all = [this.#primary ?? [], this.#replicas].flat();
+      let refusal: unknown = null;
       const isLost = ({ probe }: Server): number => Number(probe.isLost);
       for (const { probe } of all.sort((a, b) => isLost(a) - isLost(b)))
         try {
@@ -512,9 +577,14 @@ export class Servers {
         } catch (error) {
           // Data exceptions, such as an invalid pattern, would be the same everywhere.
           if (error instanceof UpstreamError && error.state.startsWith('22')) throw error;
+          if (isFull(error)) refusal = error;
           last = error;
         }
-      await this.#change(RETRY_MS);
+      if (refusal !== null) {
+        if (!waitsForRoom()) throw refusal;
+        until = began + this.#options.waitMs;
+      }
+      await this.#change(refusal === null ? RETRY_MS : RETRY_FULL_MS);
     } while (this.#mayWait(until));
     throw last ?? new ClientError('57P03', 'no server is available');
   }

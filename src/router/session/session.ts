@@ -8,6 +8,8 @@ import { errorResponse, readyForQuery, type ServerError } from '../../wire/backe
 import { message } from '../../wire/buffer.ts';
 import { hangUp, readFrom, writerOf } from '../../wire/direct-io.ts';
 import type { DetachedSocket } from '../../wire/forward.ts';
+import { answerAfterEnd } from '../../wire/half-close.ts';
+import { hasTimedOut } from '../../wire/keepalive.ts';
 import { Attempt, isWorthRepeating } from './attempt.ts';
 import type { Backend, Loss } from '../servers/backend.ts';
 import type { Backends } from './backends.ts';
@@ -64,6 +66,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     backends: Backends,
     backend: Backend,
     meter: Meter,
+    pid: number,
   ) {
     this.meter = meter;
     this.#client = socket;
@@ -72,12 +75,21 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     this.#intake = new Intake(socket, this);
     this.#route = new Route(backends);
     this.#tenancy = new Tenancy(this, backends, backend);
+    this.#tenancy.tracker.senderPid = pid;
     if (!backend.closed) backends.rests(backend);
     socket.on('drain', () => {
       this.backend?.resume();
       this.drained();
     });
     socket.on('close', () => this.#leave());
+    socket.once(
+      'end',
+      () => this.conversation.isUnsynced && this.#expectsAnswers && this.send(FLUSH),
+    );
+    answerAfterEnd(socket, {
+      owesAnswers: () => !this.hasEnded && (this.isWaiting || this.#expectsAnswers),
+      isMidMessage: () => this.backend?.isMidMessage === true,
+    });
     readFrom(socket, (chunk) => this.#receive(chunk));
     if (received.length > 0) this.#receive(received);
   }
@@ -133,6 +145,11 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
   get #isAnswered(): boolean {
     return !this.conversation.isBusy && !this.conversation.isUnsynced;
   }
+  /** Whether the server is going to answer, even if the client sends nothing more. */
+  get #expectsAnswers(): boolean {
+    const { isBusy, copiesIn } = this.conversation;
+    return isBusy && !copiesIn && this.backend !== null && !this.#intake.isMidMessage;
+  }
 
   #go(event: GateEvent): void {
     this.#gate = nextGate(this.#gate, event);
@@ -143,7 +160,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     this.#go('end');
     // A paused socket would not notice that the client has closed it.
     this.#client.resume();
-    this.#tenancy.leave();
+    this.#tenancy.leave(!this.#expectsAnswers || hasTimedOut(this.#client));
   }
 
   // ------------------------------------------------------------------ the server connection
@@ -335,6 +352,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
         if (backend !== null && type !== 'd') conversation.add('copy-end');
         return backend === null ? 'drop' : 'forward';
       case 'X':
+        if (this.#expectsAnswers) return this.#hold('queue');
         hangUp(this.#client);
         this.#leave();
         return 'drop';

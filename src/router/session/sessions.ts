@@ -42,10 +42,10 @@ export class RouterSessions implements Sessions {
     const backend = await backends.acquire({ ...ANY_STATE, need: usesPrimary ? 'write' : 'read' });
     return {
       parameters: backend.parameters,
-      start: (client, meter) => {
+      start: (client, meter, pid) => {
         if (endpoint !== 'read' && !client.socket.destroyed)
           client.socket.once('close', servers.attend(login));
-        return new Session(client, backends, backend, meter);
+        return new Session(client, backends, backend, meter, pid);
       },
       abandon: () => backends.release(backend, true),
     };

@@ -52,6 +52,11 @@ export class StateTracker {
   hasLostUnchecked = false;
   /** Whether the next connection has to be one that no session has used. */
   needsNewProcess = false;
+  /**
+   * The process ID that the client's driver reports, and its notifications name. It becomes 0 once
+   * the client has asked for the real one, which it then expects there.
+   */
+  senderPid = 0;
   readonly #id = Symbol();
   /** Whether the session itself may have loaded a library. */
   #hasCalled = false;
@@ -140,6 +145,8 @@ export class StateTracker {
     let readsTables = traits.reads && effects?.runsCode === false;
     for (const name of traits.functions) {
       if (name === 'nextval' || name === 'setval') readsTables = false;
+      if (name === 'pg_backend_pid') this.senderPid = 0;
+      if (name === 'pg_notify') backend.senderPid = this.senderPid;
       if (!functions.isUserDefined(name)) continue;
       this.#hasCalled = true;
       this.doubt();
@@ -147,6 +154,7 @@ export class StateTracker {
     // Only plain reads leave no traces. Even harmless stored code may have changed since its
     // lookup.
     if (readsTables && this.stale === 'no') return;
+    backend.senderPid = this.senderPid;
     // nextval() can't run on a replica, so the session's traces on the primary remain current.
     if (backend.isReplica) backend.traces = this.#traces ??= Symbol();
     else this.#traces = backend.traces ??= Symbol();

@@ -153,12 +153,16 @@ export class Tenancy {
     return tracker.unrestorable;
   }
 
-  /** The session has ended. */
-  leave(): void {
+  /**
+   * The session has ended.
+   * @param hangsUp as for Backend.abandon()
+   */
+  leave(hangsUp: boolean): void {
     const { backend, rests } = this;
     this.backend = null;
     if (backend === null) return;
     backend.user = null;
+    if (this.#tenant.conversation.isBusy) backend.standFor([backend], hangsUp);
     const release = (isUsable: boolean): void => this.#backends.release(backend, isUsable);
     const isUsable = rests && this.#cancels === 0 && this.tracker.leave(backend);
     if (typeof isUsable === 'boolean') release(isUsable);

@@ -4,12 +4,14 @@ import type { Totals } from '../../router/session/meter.ts';
 import { MessageSplitter } from '../../wire/buffer.ts';
 import { readFrom, writerOf } from '../../wire/direct-io.ts';
 import type { DetachedSocket } from '../../wire/forward.ts';
+import { answerAfterEnd } from '../../wire/half-close.ts';
 
 export interface Message {
   type: string;
   payload: Buffer;
 }
 
+const HEAD = 5;
 /** The socket is paused while more than this amount of input is waiting to be processed. */
 const HELD_BYTES = 1024 * 1024;
 
@@ -25,6 +27,8 @@ export class ClientStream {
   /** The message that follows the CopyData messages which take() has returned. */
   #peeked: Message | null = null;
   readonly #totals: Totals;
+  /** How many bytes of the last message that was sent are still to come. */
+  #left = 0;
   closed = false;
 
   /** @param onDrain is called when the client reads again after write() has returned false */
@@ -43,6 +47,10 @@ export class ClientStream {
       this.#splitter.push(chunk);
       if (this.#waiting !== null) this.#deliver();
       else if (this.#splitter.buffered > HELD_BYTES) socket.pause();
+    });
+    answerAfterEnd(socket, {
+      owesAnswers: () => !this.closed && this.#waiting === null,
+      isMidMessage: () => this.#left !== 0,
     });
     socket.on('drain', onDrain);
     socket.on('close', () => {
@@ -96,6 +104,9 @@ export class ClientStream {
     const bytes = unsent.length === 1 ? unsent[0]! : Buffer.concat(unsent);
     this.#totals.sent += bytes.length;
     this.#send(bytes);
+    let at = this.#left;
+    while (at >= 0 && bytes.length - at >= HEAD) at += 1 + bytes.readUInt32BE(at + 1);
+    this.#left = at - bytes.length;
   }
 
   end(bytes: Buffer): void {

@@ -80,7 +80,8 @@ export class Connections implements LineHolder {
   #isSoiled = false;
 
   /** @param gtm the connection with which the session begins */
-  constructor(nodes: Nodes, tenant: Tenant, gtm: Backend) {
+  constructor(nodes: Nodes, tenant: Tenant, gtm: Backend, clientPid: number) {
+    this.#tracker.senderPid = clientPid;
     this.nodes = nodes;
     this.#tenant = tenant;
     this.#tracker.clean(gtm);

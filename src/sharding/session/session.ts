@@ -11,6 +11,7 @@ import { FUNCTION_CALL } from '../../router/sql/traits.ts';
 import { errorResponse, parameterStatus, type ServerError } from '../../wire/backend.ts';
 import { message } from '../../wire/buffer.ts';
 import type { DetachedSocket } from '../../wire/forward.ts';
+import { hasTimedOut } from '../../wire/keepalive.ts';
 import { ClientError } from '../../wire/server.ts';
 import type { Barrier } from '../commit/barrier.ts';
 import { ClientStream, type Message } from './client-stream.ts';
@@ -34,6 +35,8 @@ import type { DatanodeLock } from '../catalog/datanode-lock.ts';
 export interface SessionOptions extends Pick<Context, 'signal'> {
   client: DetachedSocket;
   meter: Meter;
+  /** The process ID that the client has been told. */
+  pid: number;
   /** The connection with which the session begins. The client knows its parameters. */
   gtm: Backend;
   nodes: Nodes;
@@ -102,7 +105,7 @@ export class Session implements ClientSession, Waiting {
       },
       copyIn: (backend) => void this.#copyIn(backend),
     };
-    const connections = new Connections(nodes, owner, gtm);
+    const connections = new Connections(nodes, owner, gtm, options.pid);
     const hasCommitted = (gids: readonly string[]): Promise<boolean> => database.hasCommitted(gids);
     const transaction = new Transaction({ connections, barrier, commits, hasCommitted });
     this.#connections = connections;
@@ -115,7 +118,7 @@ export class Session implements ClientSession, Waiting {
         for (const { backend } of transaction.lines) backend.resume();
       },
       // Like PostgreSQL, the servers finish what the client has asked for, unless it is doomed.
-      () => this.#abandon(transaction.status !== 'I'),
+      () => this.#abandon(transaction.status !== 'I', hasTimedOut(client.socket)),
     );
     this.#limits = new TimeLimits({
       since: (limit) => this.#since(limit),
@@ -225,15 +228,16 @@ export class Session implements ClientSession, Waiting {
   /**
    * Makes the running statement fail, because nobody is going to read its answer.
    * @param cancels a server does not notice a closed connection during a statement
+   * @param isLost whether the client's machine is lost
    */
-  #abandon(cancels: boolean): void {
+  #abandon(cancels: boolean, isLost = false): void {
     if (cancels) void this.#interrupts.raise();
     else this.#interrupts.endWaits();
     const mayCut = this.waitsSince !== null && !this.#transaction.isCommitting;
-    for (const { backend } of this.#connections.lines) {
-      backend.resume();
-      if (mayCut && !backend.isAnswered) backend.cut();
-    }
+    for (const backend of this.backends) backend.resume();
+    const running = this.backends.filter((one) => mayCut && !one.isAnswered && !one.closed);
+    // The connections to the gtm limit those to the datanodes.
+    (this.#connections.gtm ?? running[0])?.standFor(running, cancels || isLost);
   }
 
   /** Only the gtm knows the limits after a SET in a transaction, until the next query reads them. */

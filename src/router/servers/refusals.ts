@@ -1,0 +1,65 @@
+/** Remembers the limits of connections that a pool has run into, and when it may try again. */
+import { UpstreamError } from '../../wire/client.ts';
+
+/** What decides which limits a connection counts against. */
+export interface Counted {
+  user: string;
+  database: string;
+}
+
+export interface Refusal {
+  /** Whether a connection counts against the limit, so that closing it makes room. */
+  covers(connection: Counted): boolean;
+  /** performance.now() before which no further connection is tried. */
+  retryAt: number;
+}
+
+/** A refused login costs the server a process, and for a moment one of its reserved connections. */
+export const RETRY_FULL_MS = 400;
+/** For this long after the last attempt was due, connections are opened one at a time. */
+const REMEMBER_MS = 2_000;
+const SERVER = 'server';
+
+/** too_many_connections in "PostgreSQL Error Codes": the limit of the server, a role or a database. */
+export const isFull = (error: unknown): error is UpstreamError =>
+  error instanceof UpstreamError && error.state === '53300';
+
+export class Refusals {
+  readonly #limits = new Map<string, Refusal>();
+
+  /** Whether some limit holds only for a role or a database, so that others need not wait. */
+  get arePartial(): boolean {
+    return this.#limits.size > Number(this.#limits.has(SERVER));
+  }
+
+  /** The message may be translated, so the name of the reporting function tells the limit. */
+  note({ error }: UpstreamError, { user, database }: Counted, now: number): void {
+    const routine = error.others?.['R'];
+    const retryAt = now + RETRY_FULL_MS;
+    if (routine === 'InitializeSessionUserId')
+      this.#limits.set(`role ${user}`, { covers: (one) => one.user === user, retryAt });
+    else if (routine === 'CheckMyDatabase')
+      this.#limits.set(`database ${database}`, {
+        covers: (one) => one.database === database,
+        retryAt,
+      });
+    else this.holdOff(retryAt);
+  }
+
+  /** Takes the server for full until this time. */
+  holdOff(retryAt: number): void {
+    this.#limits.set(SERVER, { covers: () => true, retryAt });
+  }
+
+  /** The narrowest limit that such a connection has run into. */
+  of({ user, database }: Counted): Refusal | undefined {
+    const limits = this.#limits;
+    if (limits.size === 0) return undefined;
+    return limits.get(`role ${user}`) ?? limits.get(`database ${database}`) ?? limits.get(SERVER);
+  }
+
+  expire(now: number): void {
+    for (const [name, { retryAt }] of this.#limits)
+      if (now - retryAt > REMEMBER_MS) this.#limits.delete(name);
+  }
+}
