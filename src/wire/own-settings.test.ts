@@ -14,6 +14,7 @@ const NOT_OWN = {
   'agent/api/member-request.ts': "repeats a client's login, to learn whether it is a superuser",
   'backup/copy/checks.ts': "runs the user's queries",
   'cli/sql.ts': "runs the user's statements",
+  'common/checks/trial-login.ts': 'it tries the settings that clients get',
   'engine/undo/dump.ts': 'the sessions of pg_dump and pg_restore, with the settings of session.ts',
   'engine/upgrade/relay.ts': 'the sessions of pg_upgrade and pg_dump, which bring these settings',
   'members/router/runner.ts': 'talks to the router itself',

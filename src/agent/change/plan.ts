@@ -4,6 +4,7 @@
  */
 import { refuseLosingKept } from '../../decide/cluster/restore.ts';
 import { refuseBadSettings } from '../../engine/refused-settings.ts';
+import { refuseLockouts } from '../../common/checks/lockout.ts';
 import { notesOn } from '../../manifest/notes.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
@@ -42,8 +43,10 @@ export async function checkChange(
   const { answers, silent } = await checkHosts(agent, hosts, { before, after }, status);
   // If none of these hosts can be asked, the leading agent's PostgreSQL judges the settings.
   const { engine } = agent.members;
-  if (answers.length === 0 && hosts.length > 0 && engine !== null)
+  if (answers.length === 0 && hosts.length > 0 && engine !== null) {
     await refuseBadSettings(engine, after);
+    await refuseLockouts(engine, hosts, before, after);
+  }
   const aboutBuilds = await checkBuilds({ agent, before, after, status, willReindex });
   await refuseUnstartable(before, after, () => ofLeading(agent, startNeeds));
   if (agent.view.cluster?.document.stopped === false)

@@ -21,6 +21,7 @@ import { openVolume } from '../../volume/volume.ts';
 import { refuseBadSettings } from '../../engine/refused-settings.ts';
 import { nearestFolder } from '../../system/nearest-folder.ts';
 import { chooseImageFs, imageObstacle } from './image.ts';
+import { refuseLockouts } from './lockout.ts';
 import { judgeMemory, memoryFacts } from './memory.ts';
 import { placeIn } from '../storage.ts';
 import {
@@ -87,6 +88,7 @@ export async function checkMachine(input: CheckInput): Promise<HostCheck> {
       found.notes.unshift(`engine: PostgreSQL ${engine.version} in ${engine.bin}`);
       await refuseBadSettings(engine, after);
       await refuseUndeclarable(engine, hosts, before, after);
+      await refuseLockouts(engine, hosts, before, after);
     },
   ]);
   return found;
