@@ -40,7 +40,7 @@ export const GROUP: Omit<GroupSpec, 'name' | 'volume' | 'settings' | 'members'> 
   router: null,
 };
 
-export const ROUTER: Required<RouterSettings> = {
+export const ROUTER: Required<Omit<RouterSettings, 'isFitted'>> = {
   hosts: null,
   ports: { rw: null, ro: null, split: null },
   consistency: 'session',

@@ -269,6 +269,7 @@ function router(value: unknown): RouterSettings | null {
       ROUTER.consistency,
     workers: number(full['workers']) ?? ROUTER.workers,
     connections: number(full['connections']) ?? ROUTER.connections,
+    ...(number(full['connections']) !== undefined && { isFitted: false }),
     clients: number(full['clients']) ?? ROUTER.clients,
     waitMs: duration(full['wait']) ?? ROUTER.waitMs,
     maxLagMs: duration(full['max_lag']) ?? ROUTER.maxLagMs,

@@ -271,6 +271,12 @@ export const statusDocument = object({
       "the groups whose pg_hba rules do not hold on the members' ports, until enforce_pg_hba is set",
     ),
   ),
+  overbooked: optional(
+    described(
+      texts,
+      'a warning for each group whose routers may open more connections than max_connections allows',
+    ),
+  ),
   /** The change in progress; absent if there is none. */
   change: optional(described(changeProgress, 'the change in progress, as GET /v1/change shows it')),
   operations: optional(described(list(envelope), 'the operations that run; absent if none does')),

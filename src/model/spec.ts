@@ -198,6 +198,8 @@ const routerSettings = object({
   workers: optional(number),
   /** The maximum number of connections from one router to one member. */
   connections: number,
+  /** True if pgorbit has chosen `connections` (manifest/connections.ts), false if the manifest has. */
+  isFitted: optional(boolean),
   /** The maximum number of clients of one endpoint. */
   clients: number,
   /** How long a request waits for a server, in milliseconds. */

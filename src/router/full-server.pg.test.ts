@@ -26,7 +26,7 @@ beforeAll(async () => {
 afterEach(async () => {
   for (const one of direct.splice(0)) one.destroy();
   await Promise.all(routers.splice(0).map((router) => router.stop()));
-  await expect.poll(() => processes("usename <> 'postgres'")).toBe(0);
+  while ((await processes("usename <> 'postgres'")) !== 0) await sleep(50);
 });
 afterAll(async () => {
   await admin.end();

@@ -29,6 +29,7 @@ export const QUICK = [
   'src/sharding/sharding',
   'src/sharding/execute/rewritten',
   'src/router/router',
+  'src/router/full-server',
   'src/router/split',
   'src/sharding/execute/meaning',
   'src/sharding/session/settings',

@@ -8,6 +8,7 @@ import { keptCredentials } from '../membership/departed.ts';
 import { statusOf } from './status.ts';
 import { releaseOf } from '../leading/releases.ts';
 import { unenforcedGroups } from '../../manifest/access.ts';
+import { connectionWarnings } from '../../manifest/connections.ts';
 import type { Needs } from '../needs.ts';
 import type { ChangeProgress } from '../../model/change.ts';
 import { sharingReasons } from '../../decide/group/sharing.ts';
@@ -75,10 +76,12 @@ export async function currentStatus(
     now: hearing.now,
   });
   const unenforcedHba = view.cluster === null ? [] : unenforcedGroups(view.cluster.document.spec);
+  const overbooked = view.cluster === null ? [] : connectionWarnings(view.cluster.document.spec);
   return judged({
     ...status,
     ...(credentials && { credentials }),
     ...(unenforcedHba.length > 0 && { unenforcedHba }),
+    ...(overbooked.length > 0 && { overbooked }),
   });
 }
 

@@ -30,6 +30,7 @@ export function renderStatus(status: StatusDocument, style: Style): string {
     releaseLines(status, style) +
       agentLines(status, style) +
       credentialLine(status, style) +
+      overbookedLines(status, style) +
       accessLine(status, style),
     ...status.groups.map((group) => renderGroup(group, style, status)),
     ...status.volumes.map((volume) => renderVolume(volume, style)),
@@ -133,6 +134,9 @@ function agentLines(status: StatusDocument, style: Style): string {
     )
     .join('');
 }
+
+const overbookedLines = ({ overbooked = [] }: StatusDocument, style: Style): string =>
+  overbooked.map((warning) => `${style.yellow('!')} ${warning}\n`).join('');
 
 const accessLine = ({ unenforcedHba }: StatusDocument, style: Style): string =>
   unenforcedHba === undefined ? '' : `${style.yellow('!')} ${unenforcedText(unenforcedHba)}\n`;

@@ -43,6 +43,7 @@ import { withLock } from './lock.ts';
 import { inForce, type Manifest } from './manifest.ts';
 import { checkHere, prepareHere } from './prepare.ts';
 import { type Present, readInForce, readPresent, refuseForeign, specInForce } from './present.ts';
+import { connectionWarnings } from '../../manifest/connections.ts';
 import { accessWarnings } from '../../manifest/access.ts';
 import type { ChangePlan, ChangeRequest } from '../../common/api/calls/change.ts';
 
@@ -202,7 +203,12 @@ async function show(
   const notes = [...(await checkHere(control, plan, options)), ...(asked?.notes ?? [])];
   for (const note of new Set(notes)) progress.note(note);
   const spec = plan.before === null ? asNewCluster(plan.manifest.spec) : plan.manifest.spec;
-  for (const warning of [...zoneWarnings(spec), ...scheduleWarnings(spec), ...accessWarnings(spec)])
+  for (const warning of [
+    ...zoneWarnings(spec),
+    ...scheduleWarnings(spec),
+    ...accessWarnings(spec),
+    ...connectionWarnings(spec),
+  ])
     progress.warn(warning);
   if (options.dryRun === true) for (const warning of asked?.warnings ?? []) progress.warn(warning);
   if (asked !== null && asked.restarts.length > 0)

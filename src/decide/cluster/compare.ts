@@ -5,6 +5,7 @@ import type { ClusterSpec } from '../../model/spec.ts';
 import { type Change, diffSpecs, formatChanges } from '../../manifest/diff.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { differsFromCron, doubtAbout } from '../../manifest/schedule.ts';
+import { fitConnections } from '../../manifest/connections.ts';
 import { primaryOf } from './names.ts';
 import { keepPorts } from './ports.ts';
 import { requireRelease } from '../../contract/release.ts';
@@ -87,7 +88,10 @@ export const scheduleWarnings = ({ groups }: ClusterSpec): string[] =>
   );
 
 /** Adds the defaults that only a new cluster gets. */
-export const asNewCluster = (spec: ClusterSpec): ClusterSpec => ({ enforceHba: true, ...spec });
+export const asNewCluster = (spec: ClusterSpec): ClusterSpec => ({
+  enforceHba: true,
+  ...fitConnections(null, spec),
+});
 
 /**
  * Returns `wanted` with what was chosen earlier and the manifest leaves open: the ports, the
@@ -100,7 +104,11 @@ export const keepChoices = (
   status: StatusDocument | null,
 ): ClusterSpec => ({
   ...(before.enforceHba !== undefined && { enforceHba: before.enforceHba }),
-  ...keepMajor(before, keepPorts(before, wanted, agents), status && runningMajor(status)),
+  ...keepMajor(
+    before,
+    keepPorts(before, fitConnections(before, wanted), agents),
+    status && runningMajor(status),
+  ),
 });
 
 /**

@@ -1,0 +1,67 @@
+/** Fits the connections of a group's routers into its max_connections. Pure. */
+import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
+import { ROUTER } from './defaults.ts';
+import { routerHosts } from './routers.ts';
+
+/** The connections that are left to agents, commands and direct clients. */
+const FOR_OTHERS = 10;
+const FOR_AGENT = 2;
+/** With fewer, one open transaction would hold up all clients of a router. */
+const FEWEST = 2;
+
+const allOf = ({ settings }: GroupSpec): number => Number(settings['max_connections'] ?? 100);
+
+/** The connections that ordinary roles can have, after the agent's and one for each router's worker. */
+export function connectionsForClients(spec: ClusterSpec, group: GroupSpec): number {
+  const { settings, router } = group;
+  const reserved =
+    Number(settings['superuser_reserved_connections'] ?? 3) +
+    Number(settings['reserved_connections'] ?? 0);
+  return (
+    allOf(group) - reserved - FOR_AGENT - routerHosts(spec, group).length * (router?.workers ?? 1)
+  );
+}
+
+function fittingLimit(spec: ClusterSpec, group: GroupSpec): number {
+  const room = connectionsForClients(spec, group);
+  const share = (room - Math.min(FOR_OTHERS, room / 5)) / routerHosts(spec, group).length;
+  return Number.isFinite(share) ? Math.max(FEWEST, Math.floor(share)) : Infinity;
+}
+
+/**
+ * Chooses `connections` for new routers whose manifest leaves it open. The choice never shrinks. It
+ * grows only together with max_connections, because each change ends the router's sessions.
+ * Coordinators limit themselves (sharding/peers.ts).
+ */
+export function fitConnections(before: ClusterSpec | null, wanted: ClusterSpec): ClusterSpec {
+  const spec = structuredClone(wanted);
+  for (const group of Object.values(spec.groups)) {
+    const { router } = group;
+    const old = before?.groups[group.name];
+    if (!router || router.isFitted === false) continue;
+    const fitting = Math.min(ROUTER.connections, fittingLimit(spec, group));
+    if (old?.router?.isFitted === true) {
+      router.connections = Math.max(
+        old.router.connections,
+        allOf(group) > allOf(old) ? fitting : 0,
+      );
+      router.isFitted = true;
+    } else if (
+      !old?.router &&
+      router.connections === ROUTER.connections &&
+      fitting < ROUTER.connections
+    )
+      [router.connections, router.isFitted] = [fitting, true];
+  }
+  return spec;
+}
+
+/** One sentence for each group whose routers may open more connections than its servers accept. */
+export const connectionWarnings = (spec: ClusterSpec): string[] =>
+  Object.values(spec.groups).flatMap((group) => {
+    const wanted = routerHosts(spec, group).length * (group.router?.connections ?? 0);
+    const lacking = wanted - connectionsForClients(spec, group);
+    return wanted > 0 && lacking > 0
+      ? `the routers of group ${group.name} may open ${wanted} connections to a server with max_connections = ${allOf(group)}, and so leave none for direct clients: raise max_connections to ${allOf(group) + lacking + FOR_OTHERS}, or give \`router\` the key \`connections: ${fittingLimit(spec, group)}\``
+      : [];
+  });
