@@ -34,6 +34,7 @@ export function machineOf(agent: ModelAgent): Machine {
     clock: agent.process,
     ...processesOf(agent),
     ...restoresOf(agent),
+    reachesServerSockets: () => true,
 
     readMarker: async (dir) => disks.at(dir)?.marker ?? null,
     async writeMarker(dir, marker) {

@@ -3,6 +3,7 @@
  * host, and watches the volumes. The leading agent also runs the decider. One Lifecycle stops all
  * background tasks of the agent. The members' processes keep running when the agent exits.
  */
+import { watchHosts } from './status/host-events.ts';
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { agentOf } from '../common/process/config.ts';
@@ -446,22 +447,19 @@ export class Agent {
     this.keeper.start(this.#life);
     this.#gate.watch(this.#life);
     watchForDismissal(this.#life, this, () => this.#leader);
-    keepAgentReserve(this.#life, agentDir(this.home, this.config.cluster, this.config.host));
+    const dir = agentDir(this.home, this.config.cluster, this.config.host);
+    keepAgentReserve(this.#life, dir);
     this.#life.every(ROTATE_EVERY_MS, 'rotating the log', async () => {
-      await rotateLog(
-        join(agentDir(this.home, this.config.cluster, this.config.host), 'agent.log'),
-        AGENT_LOG_LIMIT,
-      );
+      await rotateLog(join(dir, 'agent.log'), AGENT_LOG_LIMIT);
     });
     this.#life.run('watching the lease', async (signal) => {
-      while (!signal.aborted) {
-        await this.#leaseBell.wait(this.members.watchLease(), signal);
-      }
+      while (!signal.aborted) await this.#leaseBell.wait(this.members.watchLease(), signal);
     });
     const publish = async (): Promise<void> => this.#bulletin.publish(await currentStatus(this));
     this.chores.every(BULLETIN_EVERY_MS, 'telling the status', publish, this.#bulletin.due);
     this.#life.every(COUNTS_EVERY_MS, 'counting events', async () => this.events.flush('due'));
     this.#life.every(UPKEEP_EVERY_MS, 'looking after the members', () => this.members.runUpkeep());
+    watchHosts(this, this.#life);
     lookAfterShards(this.#life, this.#shardsBell, this.tell, () => ({
       view: this.view,
       host: this.config.host,

@@ -82,6 +82,8 @@ const agentEntry = object({
   control: optional(boolean),
   /** The release in the agent's last report (agent/leading/releases.ts). */
   release: optional(text),
+  /** Present from the event `host-unreachable` until `host-reachable`. */
+  unreachable: optional(boolean),
   /** Present while a command takes the host's machine out of the cluster. */
   departure: optional(departure),
 });

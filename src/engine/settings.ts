@@ -3,6 +3,7 @@
  * chapter "Server Configuration" in PostgreSQL's manual.
  */
 import type { DriverName } from '../model/spec.ts';
+import { KEEPALIVE } from '../system/tcp.ts';
 
 /** The settings of every member unless the manifest overrides them. */
 export function DEFAULT_SETTINGS(major: number): Record<string, string> {
@@ -50,6 +51,12 @@ export function DEFAULT_SETTINGS(major: number): Record<string, string> {
     // queries still need. Otherwise replay would cancel the queries or wait for them, which would
     // delay a promotion. The disadvantage is that long queries cause bloat.
     hot_standby_feedback: 'on',
+    // The transactions of a lost machine must end within a minute, even during a statement. Neither
+    // ends a wait for the quorum. lost-clients.ts covers the connections with unacknowledged data.
+    tcp_keepalives_idle: String(KEEPALIVE.idle),
+    tcp_keepalives_interval: String(KEEPALIVE.interval),
+    tcp_keepalives_count: String(KEEPALIVE.count),
+    client_connection_check_interval: '5s',
     password_encryption: 'scram-sha-256',
     log_line_prefix: '%m [%p] %q%u@%d ',
     // The agents connect to every member every second, which is not worth a log line each time.

@@ -85,6 +85,7 @@ import type { Marker, PromiseFile, Runtime, LockOwner } from '../contract/member
 import { engineOfCluster, type Chooser } from '../engine/builds/chosen.ts';
 import type { Engine } from '../engine/find.ts';
 import { laterWritesTask, type LaterWrites } from '../engine/later-writes.ts';
+import { reachesServerSockets } from '../engine/lost-clients.ts';
 import { refuseBadSettings } from '../engine/refused-settings.ts';
 import type { EngineSpec, GroupSpec } from '../model/spec.ts';
 import { withRoom } from '../system/reserve.ts';
@@ -216,6 +217,7 @@ export const MACHINE = {
   activityOf,
   blockedChildOf,
   serverChildren,
+  reachesServerSockets,
   resumeProcess: (pid: number): void => void sendSignal(pid, 'SIGCONT'),
   openCgroup,
   async removeCgroup(name: string): Promise<void> {

@@ -105,6 +105,8 @@ export class Listener {
   readonly #totals = new Map<string, Totals>();
   /** All client sockets, including those that have no session. */
   readonly #sockets = new Set<Socket>();
+  /** Those without a session, such as replication clients and other routers. */
+  readonly #others = new Set<Socket>();
   /** The parameters that the last client was told, and their messages. */
   #greeting = { told: new Map<string, string>(), bytes: parameterStatuses([]) };
 
@@ -169,13 +171,18 @@ export class Listener {
 
   /** Ends the sessions that hold something on a server, and whose clients' machines are lost. */
   endLostSessions(): void {
+    for (const socket of this.#others) destroyIfLost(socket);
     for (const [{ backends }, { socket }] of this.#sessions)
       if (backends.length > 0) destroyIfLost(socket);
   }
 
   accept(socket: Socket): void {
     this.#sockets.add(socket);
-    socket.on('close', () => this.#sockets.delete(socket));
+    this.#others.add(socket);
+    socket.on('close', () => {
+      this.#sockets.delete(socket);
+      this.#others.delete(socket);
+    });
     void this.#logIn(socket);
   }
 
@@ -235,6 +242,7 @@ export class Listener {
     if (!this.#totals.has(database)) this.#totals.set(database, newTotals());
     const meter = new Meter(this.#totals.get(database)!);
     const pid = key.readInt32BE();
+    this.#others.delete(socket);
     const detached = client.detach();
     session = accepted.start(detached, meter, pid);
     const { remoteAddress: address = '', remotePort: port = 0 } = socket;

@@ -2,6 +2,7 @@
  * Runs the members of this host. Each member has a runner: a loop that brings the member to the
  * goal in its orders. This file derives those orders from the cluster's documents.
  */
+import { LostClients } from '../../engine/lost-clients.ts';
 import type { DetachedStandby, StatusDocument } from '../../model/api.ts';
 import { detachingError, mustBeFree, secretsAfter } from './detaching.ts';
 import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
@@ -117,6 +118,7 @@ interface Running extends HostedMember {
 
 export class HostMembers {
   readonly #options: HostMembersOptions;
+  readonly #lostClients = new LostClients();
   readonly #running = new Map<string, Running>();
   readonly leases: Leases;
   /** The groups whose primary is suspended on this host. */
@@ -227,6 +229,18 @@ export class HostMembers {
     return [...this.#running.values()].flatMap(({ owner, place: { group, member } }) =>
       owner === null ? [] : [{ group, member, owner }],
     );
+  }
+
+  /** This is no part of the upkeep, whose statements may wait for the locks of such clients. */
+  async disconnectLostClients(): Promise<void> {
+    const servers = [...this.#running.values()].flatMap(({ postgres }) =>
+      postgres?.server.pid == null
+        ? []
+        : { pid: postgres.server.pid, port: postgres.orders.record.port },
+    );
+    const pids = await this.#lostClients.disconnect(servers);
+    if (pids.length > 0)
+      this.#options.log.info({ pids }, 'the connections of backends to a lost machine were closed');
   }
 
   /** Runs the periodic upkeep of all members. No step towards a member's goal waits for it. */

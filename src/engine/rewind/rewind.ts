@@ -21,6 +21,8 @@ import { type Lsn, formatLsn, parseLsn, segmentName, segmentOffset } from '../..
 import { LONG_HEADER, SHORT_HEADER, WAL_PAGE } from '../../wal/page.ts';
 import { type ControlData, readControlFile } from '../control.ts';
 import { syncTree } from '../../system/files.ts';
+import { ClientCommits } from '../../wal/writes.ts';
+import { OWN_MARK } from '../own-transaction.ts';
 import { copyFiles } from './copy.ts';
 import { backupLabel, rewoundControl } from './finish.ts';
 import { type RewindPlan, growthOf, planRewind } from './plan.ts';
@@ -71,6 +73,8 @@ export interface RewindResult {
    * was removed.
    */
   how: 'nothing-to-do' | 'cut' | 'rewound';
+  /** The commits of clients after the fork, with the times of the first and last; absent if none. */
+  discarded?: { commits: number; firstMs: number; lastMs: number };
 }
 
 /**
@@ -104,7 +108,15 @@ export async function rewind(options: RewindOptions): Promise<RewindResult> {
   const reader = new SegmentReader(walDir, targetHistory, segmentSize);
   try {
     const own = await findStart(reader, control, common.lsn, signal);
-    const { end, changed } = await readTarget(reader, control, own, signal);
+    const commits = new ClientCommits(OWN_MARK);
+    const discarded = { commits: 0, firstMs: 0, lastMs: 0 };
+    const { end, changed } = await readTarget(reader, control, own, signal, (record) => {
+      const at = commits.take(record);
+      if (at === null || common.lsn === null || record.start < common.lsn) return;
+      discarded.commits += 1;
+      discarded.firstMs ||= at.getTime();
+      discarded.lastMs = at.getTime();
+    });
     const nothing: RewindResult = {
       fork: formatLsn(end),
       from,
@@ -157,7 +169,14 @@ export async function rewind(options: RewindOptions): Promise<RewindResult> {
 
     await options.beforeWriting(growthOf(plan, listing));
     const bytes = await perform(options, source, sourceControl, plan, start, cut);
-    return { ...nothing, fork: formatLsn(fork.lsn), bytes, files: plan.files, how: 'rewound' };
+    return {
+      ...nothing,
+      fork: formatLsn(fork.lsn),
+      bytes,
+      files: plan.files,
+      how: 'rewound',
+      ...(discarded.commits > 0 && { discarded }),
+    };
   } finally {
     await reader.close();
   }

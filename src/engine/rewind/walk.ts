@@ -15,6 +15,7 @@ import {
   checkpointOf,
   turnsFullPageWritesOff,
 } from './changes.ts';
+import type { WalkedRecord } from '../../wal/walker.ts';
 import { refusal } from './refusal.ts';
 
 const FRESH = 'reinitialize this member';
@@ -110,6 +111,7 @@ export async function readTarget(
   control: ControlData,
   start: StartPoint,
   signal: AbortSignal,
+  onRecord?: (record: WalkedRecord) => void,
 ): Promise<{ end: Lsn; changed: ChangedBlocks }> {
   const systemIdentifier = BigInt(control.systemIdentifier);
   const own = parseLsn(control.checkpoint);
@@ -123,6 +125,7 @@ export async function readTarget(
     signal,
     onRecord: (record) => {
       if (record.start >= start.checkpoint) changed.add(record);
+      onRecord?.(record);
       torn ||= turnsFullPageWritesOff(record);
       if (record.start === start.checkpoint) first = checkpointOf(record);
       if (record.start === own) sawOwn = checkpointOf(record) !== null;

@@ -10,6 +10,7 @@ import type { SourceServer } from '../../model/adoption.ts';
 import type { Endpoint, Goal } from '../../model/record.ts';
 import type { Account, DriverName } from '../../model/spec.ts';
 import { type AddressBook, knownIps } from '../../system/addresses.ts';
+import { SILENCE_MS } from '../../system/tcp.ts';
 import { sourceSslMode, type CredentialFiles } from './source.ts';
 
 export interface ConfigurationInput {
@@ -44,6 +45,8 @@ export interface ConfigurationInput {
   trustsRouters?: boolean;
   /** Whether the member has yet to join with its first data after a major upgrade. */
   followsUpgrade?: boolean;
+  /** Set if the agent can't close the connections of lost machines (engine/lost-clients.ts). */
+  needsUserTimeout?: boolean;
 }
 
 /**
@@ -75,6 +78,12 @@ export function configurationOf(input: ConfigurationInput): string {
     ...(input.citus && citusSettingsFor(input.major)),
   };
   for (const name of Object.keys(own)) if (own[name] === '') delete own[name];
+  // The kernel would prefer this limit to the user's keepalives.
+  if (
+    input.needsUserTimeout === true &&
+    !Object.keys(input.settings).some((name) => name.startsWith('tcp_keepalives_'))
+  )
+    own['tcp_user_timeout'] = String(SILENCE_MS);
   own['include_if_exists'] = input.files.address;
   own['cluster_name'] = input.member;
   own['restore_command'] = input.restoreCommand;

@@ -43,6 +43,7 @@ export function ownSettings(
       .map(({ name }) => slotName(name)),
     limits,
     followsUpgrade: orders.upgrade !== undefined && place.storage === 'local',
+    needsUserTimeout: !environment.machine.reachesServerSockets(),
     citus: orders.spec.usesCitus && { address: orders.record.address },
     trustsRouters: knowsRouters(orders) && orders.tls?.server != null,
   });

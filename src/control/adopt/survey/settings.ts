@@ -80,6 +80,7 @@ const LEFT: readonly [names: RegExp, why: string][] = [
 const FOR_CLIENT_CERTIFICATES = /^ssl_(ca_file|crl_file|crl_dir)$/;
 
 /** Why pgorbit's default differs from PostgreSQL's. */
+const LOST_CLIENTS = 'the transactions of a lost machine end within a minute';
 const WHY_DEFAULT: Readonly<Record<string, string>> = {
   allow_in_place_tablespaces: 'each member keeps its tablespaces in its own data directory',
   allow_alter_system: 'ALTER SYSTEM would change only one member; use "pgorbit set"',
@@ -88,6 +89,10 @@ const WHY_DEFAULT: Readonly<Record<string, string>> = {
   wal_keep_size: 'a new replica needs the WAL that was written while it was copied',
   max_slot_wal_keep_size: 'the slot of a dead replica must not fill the disk',
   hot_standby_feedback: 'queries on replicas are not canceled; long ones delay vacuum',
+  tcp_keepalives_idle: LOST_CLIENTS,
+  tcp_keepalives_interval: LOST_CLIENTS,
+  tcp_keepalives_count: LOST_CLIENTS,
+  client_connection_check_interval: 'a statement ends when its client is gone',
   log_line_prefix: 'the log names the user and the database',
 };
 

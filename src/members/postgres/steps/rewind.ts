@@ -40,7 +40,14 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
   try {
     if (from === goal.upstream) await source.makeSlot(goal.slot);
     await requireRoom(member, 0);
-    const { how, fork, bytes, files } = await member.data.rewind({
+    const {
+      how,
+      fork,
+      bytes,
+      files,
+      from: timeline,
+      discarded,
+    } = await member.data.rewind({
       source: answerFrom(source),
       sourceName: displayName(from),
       signal,
@@ -57,6 +64,15 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
         await ownTablespaces(member);
       },
     });
+    if (discarded !== undefined) {
+      const { commits, firstMs, lastMs } = discarded;
+      const isQuorum = orders.spec.commit === 'quorum';
+      member.tell({
+        level: isQuorum ? 'info' : 'warning',
+        kind: 'commits-discarded',
+        message: `${place.member}: the rewind has discarded ${commits} ${commits === 1 ? 'commit' : 'commits'} that ${displayName(from)} never received, from ${fork} on timeline ${timeline} (${new Date(firstMs).toISOString()} to ${new Date(lastMs).toISOString()}); ${isQuorum ? 'the quorum had not confirmed them, unless the promotion was forced' : 'clients may have been told that they succeeded'}`,
+      });
+    }
     await member.storage.releaseLeftWal();
     await member.configurator.becomeStandby();
     await member.folder.writeMarker(record.incarnation, term);
