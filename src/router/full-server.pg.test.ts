@@ -151,3 +151,26 @@ it('names the sender of a notification by the process ID that it knows', async (
   const real = await value(sender, 'select pg_backend_pid()');
   expect(await named(sender, 'notify who')).toBe(real);
 });
+
+it('shows no commit that waits for its quorum, even when the client and the router are gone', async () => {
+  await admin.query("alter system set synchronous_standby_names = 'nobody'");
+  await admin.query('select pg_reload_conf()');
+  await expect.poll(() => value(admin, 'show synchronous_standby_names')).toBe('nobody');
+  // It is the checkpointer that puts this setting in force.
+  await admin.query('checkpoint');
+  const router = await start();
+  const client = await router.connect();
+  try {
+    void failure(client.query('insert into t values (3)'));
+    await expect.poll(() => processes("wait_event = 'SyncRep'")).toBe(1);
+    socketOf(client).destroy();
+    await expect.poll(() => router.clients).toEqual([]);
+    await routers.pop()!.stop();
+    await sleep(500);
+    expect(await processes("wait_event = 'SyncRep'")).toBe(1);
+    expect(await value(admin, 'select count(*)::int from t where i = 3')).toBe(0);
+  } finally {
+    await admin.query('alter system reset synchronous_standby_names');
+    await admin.query('select pg_reload_conf()');
+  }
+});
