@@ -42,6 +42,8 @@ const DURABLE = [
   /\/storage[^/]*\/data\//,
   // No later boot uses them.
   /\/agent\/programs\//,
+  // Nothing reads it.
+  /\/pgorbit\.reserve$/,
 ];
 /** The exceptions in the folders above. */
 const VOLATILE =

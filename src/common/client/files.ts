@@ -4,11 +4,13 @@ import { mkdir, readdir, readFile, stat } from '../../system/paths/fs.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { writeDurably } from '../../system/durable.ts';
 import { decodeText, type Format } from '../../contract/format.ts';
+import { withReserve } from '../../system/reserve.ts';
 
 /** Writes a file with mode 0600 atomically. Creates its folder with mode 0700 if it is missing. */
 export async function writeWhole(file: string, text: string): Promise<void> {
   try {
-    await mkdir(dirname(file), { recursive: true, mode: 0o700 });
+    const dir = dirname(file);
+    await withReserve(dirname(dir), () => mkdir(dir, { recursive: true, mode: 0o700 }));
     await writeDurably(file, text);
   } catch (cause) {
     throw writeError(file, cause);

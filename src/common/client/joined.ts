@@ -32,6 +32,7 @@ import {
   writeManifest,
 } from './admin.ts';
 import { writeWhole } from './files.ts';
+import { useReserve } from '../../system/reserve.ts';
 
 type Here = Calls['GET /v1/here']['answer'];
 type Machine = Pick<Control, 'home' | 'cwd' | 'signal'>;
@@ -84,6 +85,8 @@ export async function useOwnRights(control: Machine, cluster: string): Promise<v
   const { home } = control;
   const agents = await ownAgents(home, cluster);
   if (agents.length === 0) return;
+  // The first command on this machine may be the one that asks about its full disk.
+  for (const { host } of agents) useReserve(agentDir(home, cluster, host));
   const dir = adminDir(home, cluster);
   const isJoined = await hasOnlyJoined(home, cluster);
   const admin = await readIdentity(dir).catch(nullIfAbsent);
