@@ -124,7 +124,8 @@ export async function injectFaults(
     const end = await start(context, fault);
     if (end === null) return context.note(`${fault.kind} has found nothing to hit`);
     onHit(fault.kind);
-    await sleep(started + fault.lasts - performance.now());
+    // A hundred logins take seconds, in which the server is not full yet.
+    await sleep(fault.lasts - (fault.kind === 'fill-server' ? 0 : performance.now() - started));
     await Promise.allSettled(after);
     await end();
     if (fault.lasts > 0) context.note(`${fault.kind} (${fault.aim}) ends`);

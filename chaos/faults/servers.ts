@@ -14,6 +14,7 @@ const RUNNING_MS = 1;
 /** About 20 MB of WAL, which is more than slow replay gets through in a round. */
 const BULK = `set synchronous_commit = local; drop table if exists chaos_bulk;
   create table chaos_bulk as select generate_series(1, 300000)`;
+const LOGINS_AT_ONCE = 8;
 const REFILL_MS = 100;
 
 /** Whether the statement has succeeded. Another fault may have taken the server away. */
@@ -102,6 +103,7 @@ export async function fillServer(context: FaultContext, host: ChaosHost): Promis
     await life.stop();
     held.forEach(drop);
   };
+  await Promise.all(Array.from({ length: LOGINS_AT_ONCE }, fill));
   if (!(await fill())) return undo().then(() => null);
   context.note(`${place.name} is full after ${held.length} more connections`);
   life.every(REFILL_MS, 'keeping the server full', async () => void (await fill()));
