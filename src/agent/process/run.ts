@@ -40,7 +40,7 @@ const POLL_MS = 100;
 const HURRY_MS = 3_000;
 /** How long the last processes of a predecessor usually need to exit. */
 const LINGER_MS = 3_000;
-/** How long an agent that gives up may take to exit. The next one should find the lease unexpired. */
+/** How long an agent that gives up has to stop and log. The next one should find the lease unexpired. */
 const GIVE_UP_MS = 1_000;
 /** How long an agent may take to exit on SIGTERM. systemd sends it no SIGKILL. */
 const EXIT_MS = 10_000;
@@ -73,9 +73,15 @@ export async function runAgent(options: RunOptions): Promise<number> {
   };
   void ended.then(({ stopMembers, leave, asked }) => {
     if (stopMembers || leave || asked) return;
-    // process.exit() would wait for the log, and for threads that a disk blocks.
-    const kill = (): boolean => process.kill(process.pid, 'SIGKILL');
-    setTimeout(kill, request.signal.aborted ? EXIT_MS : GIVE_UP_MS).unref();
+    if (request.signal.aborted) setTimeout(killSelf, EXIT_MS).unref();
+    else setTimeout(killSelf, GIVE_UP_MS);
+  });
+  process.on('uncaughtException', (error) => {
+    try {
+      console.error(error);
+    } finally {
+      killSelf();
+    }
   });
   process.on(HALT_SIGNAL, () => endOnRequest({ stopMembers: true, leave: false, asked: false }));
   const priority = takePrecedence();
@@ -172,6 +178,9 @@ export async function runAgent(options: RunOptions): Promise<number> {
   await claim.release();
   return ending.asked ? ASKED_TO_END : 0;
 }
+
+/** An ordinary exit waits for the log, and for threads that a disk blocks. No timer runs meanwhile. */
+const killSelf = (): boolean => process.kill(process.pid, 'SIGKILL');
 
 /** The running agents of the cluster on this machine. */
 async function agentsHere(home: string, { cluster, agents }: AgentConfig): Promise<ProcessId[]> {
