@@ -29,17 +29,20 @@ describe('simulated groups', () => {
     },
   );
 
-  it.each(['late-news', 'lowered-timeout'])('keep to one writer after: %s', async (fault) => {
-    for (let seed = 1; seed <= (EVERYTHING ? 20 : 3); seed += 1) {
-      const life = await runSeed({
-        seed,
-        topology: 'local-async',
-        faults: [fault],
-        wishes: 'none',
-      });
-      expect(life.violation).toBeNull();
-    }
-  });
+  it.each(['late-news', 'lowered-timeout', 'unattended-primary'])(
+    'keep to one writer after: %s',
+    async (fault) => {
+      for (let seed = 1; seed <= (EVERYTHING ? 20 : 3); seed += 1) {
+        const life = await runSeed({
+          seed,
+          topology: 'local-async',
+          faults: [fault],
+          wishes: 'none',
+        });
+        expect(life.violation).toBeNull();
+      }
+    },
+  );
 
   it('drop the WAL of an absent new member when a reverted primary resumes', async () => {
     expect((await runSeed({ seed: 31714 })).violation).toBeNull();

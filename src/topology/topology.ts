@@ -18,7 +18,7 @@ export interface TopologyInput {
   informed: boolean;
   /** The groups whose primary is suspended on this host. */
   suspended?: readonly string[];
-  /** By group: the process ID of the postmaster on this host that has a watchdog. */
+  /** By `GROUP/MEMBER`: the process IDs of this host's postmasters that have a watchdog. */
   guarded?: Readonly<Record<string, number>>;
   /** The folder of the member's Unix socket on this host, or null. */
   socketDirOf: (group: string, member: string) => string | null;
@@ -48,6 +48,7 @@ function groupOf(
   const own = suspended.includes(record.group) && primary === recorded ? 'paused' : null;
   const writes =
     own ?? (newer === null ? writesIn(record) : newer.primary === null ? 'paused' : 'open');
+  const guardedPid = guarded[`${record.group}/${primary ?? ''}`];
   const { restore, restores } = record;
   // Reads leave the replicas early, so that those in progress can end before the replicas stop.
   const isUpgrading =
@@ -65,7 +66,7 @@ function groupOf(
     next: newer === null ? nextOf(record) : null,
     ...(restores !== undefined && { restores }),
     ...(isUpgrading && { isUpgrading }),
-    ...(Object.hasOwn(guarded, record.group) && { guardedPid: guarded[record.group]! }),
+    ...(guardedPid !== undefined && { guardedPid }),
     members: Object.values(record.members).map((member) => {
       const { name, role, host, address, port, goal } = member;
       const { state, lsn, lagBytes, lagMs } = seen.find((one) => one.name === name) ?? UNKNOWN;

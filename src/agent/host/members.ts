@@ -123,7 +123,7 @@ export class HostMembers {
   readonly leases: Leases;
   /** The groups whose primary is suspended on this host. */
   suspended: string[] = [];
-  /** By group: the process ID of the postmaster here that has a watchdog. */
+  /** By `GROUP/MEMBER`: the process IDs of the postmasters here that have a watchdog. */
   guarded: Record<string, number> = {};
   readonly #engines: HostEngines;
   #updating: Promise<void> = Promise.resolve();
@@ -179,8 +179,8 @@ export class HostMembers {
       postgres?.suspension.isOn === true ? place.group : [],
     );
     const guarded: Record<string, number> = {};
-    for (const { postgres, place } of this.#running.values())
-      if (postgres?.guard.pid != null) guarded[place.group] = postgres.guard.pid;
+    for (const [key, { postgres }] of this.#running)
+      if (postgres?.guard.pid != null) guarded[key] = postgres.guard.pid;
     if (same(suspended, this.suspended) && same(guarded, this.guarded)) return;
     this.guarded = guarded;
     this.suspended = suspended;

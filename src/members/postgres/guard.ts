@@ -5,6 +5,7 @@
 import type { Postmaster } from '../../engine/postmaster.ts';
 import type { OwnWatchdog, Watchdog } from '../../engine/watchdog.ts';
 import { traitsOf } from '../../model/storage.ts';
+import { same } from '../../system/same.ts';
 import type { MemberBase } from '../base.ts';
 import { needsWatchdog, SUSPENDED_AT_MOST_MS, writes, type Writer } from './may-write.ts';
 
@@ -64,8 +65,11 @@ export class Guard {
   /** Finds the watchdogs of a server that the member has begun to watch. */
   adopt(postmaster: Postmaster): void {
     const { environment, place } = this.#member;
-    if (this.#guarded?.postmaster.id.pid === postmaster.id.pid) {
-      if (this.#guarded.phase === 'starting') this.#guarded.phase = 'watched';
+    const known = this.#guarded;
+    if (known !== null && same(known.postmaster.id, postmaster.id)) {
+      if (known.phase === 'starting') known.phase = 'watched';
+      // The exit of a postmaster that was released in between would go unnoticed.
+      if (known.postmaster !== postmaster) this.#begin(Object.assign(known, { postmaster }));
       return;
     }
     const { needsLease } = traitsOf(place);
