@@ -84,6 +84,15 @@ test('all threads of the agent come before its children, which have sessions of 
   }
 });
 
+test('an agent that gives up ends, although it cannot write its log either', async () => {
+  const former = await agentPid();
+  expect((await runProgram('prlimit', ['--fsize=1', '--pid', String(former)])).code).toBe(0);
+  await cluster.cli('pause');
+  await comesBackAfter(former);
+  await cluster.cli('resume');
+  await cluster.waitHealthy();
+});
+
 test('an agent that cannot start is tried again after longer pauses, and `down` ends that', async () => {
   const failures = (): number =>
     readFileSync(join(dir, 'agent.log'), 'utf8').split('the agent could not start').length - 1;
