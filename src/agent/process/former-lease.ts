@@ -15,6 +15,8 @@ import { commandOf, parentOf, type ProcessId } from '../../system/proc.ts';
 
 /** The time that a watchdog gets to suspend a server. */
 const MARGIN_MS = 150;
+/** The default lease of the first releases is shorter than a take-over on a busy machine. */
+const QUORUM_GRACE_MS = 4_000;
 
 /**
  * How long a primary may run on whose agent has a status, and so was heard within FRESH_MS. With
@@ -22,7 +24,7 @@ const MARGIN_MS = 150;
  */
 function graceMs(spec: GroupSpec): number {
   const lease = leaseMs(spec, spec);
-  if (spec.commit === 'quorum') return lease;
+  if (spec.commit === 'quorum') return Math.max(lease, QUORUM_GRACE_MS);
   return Math.min(lease, leaseOverMs(spec, spec) - FRESH_MS - MARGIN_MS);
 }
 
