@@ -34,7 +34,7 @@ describe.each(onVersion(18))('a quorum group with two replicas, PostgreSQL %i', 
     const SENDERS = "select string_agg(pid::text, ' ' order by pid) from pg_stat_replication";
     const senders = await ask(SENDERS);
     const signal = (name: string) =>
-      senders.split(' ').map((pid) => process.kill(Number(pid), name));
+      senders!.split(' ').map((pid) => process.kill(Number(pid), name));
     signal('SIGSTOP');
     await sleep(3_300);
     signal('SIGCONT');
@@ -96,7 +96,7 @@ describe.each(onVersion(18))('a quorum group with two replicas, PostgreSQL %i', 
     await cluster.up(manifest.replace('commit: quorum', 'commit: quorum\n    reinit: manual'));
     const data = await ask('show data_directory', 'n3');
     await cluster.must('stop', 'n3');
-    await rm(data, { recursive: true });
+    await rm(data!, { recursive: true });
     const started = cluster.cli('start', 'n3');
     await expect.poll(reason).toContain('`reinit: manual` leaves to a person');
     expect((await started).code).not.toBe(0);

@@ -10,6 +10,7 @@ import { lockedError } from '../../src/volume/lock.ts';
 import { parentOf } from '../world/disks.ts';
 import type { ModelAgent } from './agent.ts';
 import { attachmentsOf } from './attachments.ts';
+import { connectionsOf } from './connections.ts';
 import { processesOf } from './processes.ts';
 import { restoresOf } from './restore.ts';
 import { dataDirectoryOf, folderAt } from './storage.ts';
@@ -33,6 +34,7 @@ export function machineOf(agent: ModelAgent): Machine {
   return {
     clock: agent.process,
     ...processesOf(agent),
+    ...connectionsOf(agent),
     ...restoresOf(agent),
     reachesServerSockets: () => true,
 

@@ -1,4 +1,4 @@
-/** The part of the simulated machine (machine.ts) that manages processes and connections. */
+/** The part of the simulated machine (machine.ts) that manages processes. */
 import { dirname } from 'node:path';
 import type { Machine } from '../../src/members/machine.ts';
 import { KILL_WITHIN_MS, notKilled, type Cgroup } from '../../src/system/cgroup.ts';
@@ -7,11 +7,9 @@ import { Bell } from '../../src/system/lifecycle.ts';
 import type { WatchedProcess } from '../../src/system/watched-process.ts';
 import type { Folder } from '../world/disks.ts';
 import type { ModelAgent } from './agent.ts';
-import { connectLogger } from './logger-control.ts';
 import { ModelLogger } from './logger.ts';
 import { ModelPostgres } from './postgres.ts';
 import type { Server } from './server.ts';
-import { ModelSql } from './sql.ts';
 import { folderAt, newData } from './storage.ts';
 import { startWatchdog, watchdogsOf } from './watchdog.ts';
 
@@ -38,16 +36,11 @@ type Effects =
   | 'readLoggerFile'
   | 'writeLoggerFile'
   | 'startLogger'
-  | 'stopLogger'
-  | 'connect'
-  | 'connectLogger'
-  | 'makeLoggerSlot'
-  | 'ping'
-  | 'knock';
+  | 'stopLogger';
 
 export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
-  const { world, host, process: clock } = agent;
-  const { disks, random, rules, network } = world;
+  const { world, process: clock } = agent;
+  const { disks, random, rules } = world;
   const pause = (most?: number): Promise<void> => agent.pause(most);
 
   /** @param late the maximum delay until the agent notices the server's exit, in milliseconds */
@@ -196,32 +189,6 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
     },
     async stopLogger(logger) {
       await stop(running(logger), 'fast', 10_000);
-    },
-
-    connect: (target) => new ModelSql(agent, target),
-    connectLogger: (control) => connectLogger(agent, control),
-    async makeLoggerSlot(logger, name) {
-      await pause();
-      const server = disks.listening(logger.port);
-      if (
-        !(server instanceof ModelLogger) ||
-        !server.answers ||
-        !network.reaches(host, server.host)
-      )
-        throw new PgorbitError('host-unreachable', `${logger.member} does not answer`);
-      server.data.slots.add(name);
-    },
-    ping(_, port, __, done) {
-      const server = disks.listening(port);
-      const runs = server !== undefined && !server.process.frozen && !server.postmasterHangs;
-      const answers = runs && network.reaches(host, server.host);
-      return clock.after(random.int(1, 5), () => done(answers ? null : 'no answer'));
-    },
-    /** The kernel accepts connections even for a frozen server. */
-    knock(_, port, __, done) {
-      const server = disks.listening(port);
-      const reached = server !== undefined && network.reaches(host, server.host);
-      return clock.after(random.int(1, 5), () => done(reached ? null : 'no answer'));
     },
   };
 }

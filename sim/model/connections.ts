@@ -1,0 +1,41 @@
+/** The part of the simulated machine (machine.ts) that connects to servers. */
+import type { Machine } from '../../src/members/machine.ts';
+import { PgorbitError } from '../../src/system/errors.ts';
+import type { ModelAgent } from './agent.ts';
+import { connectLogger } from './logger-control.ts';
+import { ModelLogger } from './logger.ts';
+import { ModelSql } from './sql.ts';
+
+type Effects = 'connect' | 'connectLogger' | 'makeLoggerSlot' | 'ping' | 'knock';
+
+export function connectionsOf(agent: ModelAgent): Pick<Machine, Effects> {
+  const { world, host, process: clock } = agent;
+  const { disks, random, network } = world;
+  return {
+    connect: (target) => new ModelSql(agent, target),
+    connectLogger: (control) => connectLogger(agent, control),
+    async makeLoggerSlot(logger, name) {
+      await agent.pause();
+      const server = disks.listening(logger.port);
+      if (
+        !(server instanceof ModelLogger) ||
+        !server.answers ||
+        !network.reaches(host, server.host)
+      )
+        throw new PgorbitError('host-unreachable', `${logger.member} does not answer`);
+      server.data.slots.add(name);
+    },
+    ping(_, port, __, done) {
+      const server = disks.listening(port);
+      const runs = server !== undefined && !server.process.frozen && !server.postmasterHangs;
+      const answers = runs && network.reaches(host, server.host);
+      return clock.after(random.int(1, 5), () => done(answers ? null : 'no answer'));
+    },
+    /** The kernel accepts connections even for a frozen server. */
+    knock(_, port, __, done) {
+      const server = disks.listening(port);
+      const reached = server !== undefined && network.reaches(host, server.host);
+      return clock.after(random.int(1, 5), () => done(reached ? null : 'no answer'));
+    },
+  };
+}
