@@ -60,7 +60,9 @@ describe.each(onVersion(18))('a quorum group with two replicas, PostgreSQL %i', 
     await expect.poll(() => ask('select count(*) from t', 'n3')).toBe('400001');
     await ask('select pg_wal_replay_pause()', 'n3');
     await expect.poll(() => ask('select pg_get_wal_replay_pause_state()', 'n3')).toBe('paused');
-    await ask('select pg_terminate_backend(pid, 60000) from pg_stat_wal_receiver', 'n3');
+    await ask(
+      "select pg_terminate_backend(pid, 60000) from pg_stat_replication where application_name like 'n3%'",
+    );
     await ask('insert into t values (0)');
     await cluster.kill('n1');
     await expect.poll(primary).toBe('n3');
