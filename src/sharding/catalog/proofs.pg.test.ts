@@ -3,13 +3,13 @@ import { hash } from 'node:crypto';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Client } from 'pg';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { buildRelease, missingRelease } from '../../../test/support/releases.ts';
 import { withoutTriggers } from '../../engine/event-triggers.ts';
 import { quoteLiteral } from '../../engine/quote.ts';
 import { failure } from '../../router/testing/test-router.ts';
 import { startRelease } from '../testing/releases.ts';
-import type { TestShards } from '../testing/test-shards.ts';
+import { TestShards } from '../testing/test-shards.ts';
 import { SET_UP_DATANODE } from './datanode.sql.ts';
 import { STAND_IN } from './stand-ins.sql.ts';
 import { READ_ALL } from './views.sql.ts';
@@ -103,4 +103,17 @@ describe.skipIf(missing)(`an upgraded datanode${missing ? ` (${missing})` : ''}`
     expect([...drawn]).toEqual([expect.stringMatching(/^.{72}$/)]);
     expect(drawn).not.toContain(before);
   });
+});
+
+it('binds a proof to the start of its process, since a process ID returns', async () => {
+  const shards = await TestShards.start(15);
+  onTestFinished(() => shards.stop());
+  const client = await shards.connect();
+  await client.query('create table r (n float8) distribute by replication');
+  await client.query('begin; insert into r values (random())');
+  const { rows } = await client.query(`execute direct on (dn1) $$
+    select current_setting('pgorbit.proof') as proof, pid, extract(epoch from backend_start) as start, secret
+    from pg_stat_activity, pgxc_secret where pid = pg_backend_pid() $$`);
+  const { proof, pid, start, secret } = rows[0];
+  expect(proof).toBe(hash('sha256', `${pid}@${start} ${secret}`));
 });

@@ -1,7 +1,8 @@
 /**
  * Proves to a datanode that a connection is a coordinator's. The connection belongs to the client's
  * role, but some of the coordinator's work needs more rights than that role has. A proof is valid for
- * one server process, so it is of no use to a role that logs in to the datanode directly.
+ * one server process, so it is of no use to a role that logs in to the datanode directly. The process
+ * is named by its ID and its start, because such a role can reconnect until it gets the same ID.
  */
 import { hash } from 'node:crypto';
 import type { Backend } from '../../router/servers/backend.ts';
@@ -82,16 +83,30 @@ do $$ begin
   grant execute on function pg_catalog.pgxc_read_secret to pgorbit_monitor;
 exception when undefined_object then null; end $$;
 
+create or replace function pg_catalog.pgxc_connection_id() returns text stable security definer
+language plpgsql set search_path = pg_catalog, pg_temp as $$
+begin
+  return (select pid || '@' || extract(epoch from backend_start) from pg_stat_get_activity(pg_backend_pid()));
+end $$;
+grant execute on function pg_catalog.pgxc_connection_id to public;
+
+-- Coordinators of earlier releases name only the process ID.
 create or replace function pg_catalog.pgxc_is_coordinator() returns bool stable security definer
 language plpgsql set search_path = pg_catalog, pg_temp as $$
 begin
-  return exists (select from pgxc_secret
-    where encode(sha256(convert_to(pg_backend_pid() || ' ' || secret, 'UTF8')), 'hex') = current_setting('${SETTING}', true));
+  return exists (select from pgxc_secret, unnest(array[pgxc_connection_id(), pg_backend_pid()::text]) as id
+    where encode(sha256(convert_to(id || ' ' || secret, 'UTF8')), 'hex') = current_setting('${SETTING}', true));
 end $$;`;
+
+interface Secret {
+  value: string;
+  /** False if the datanode was set up by an earlier release, which has another secret. */
+  hasConnectionIds: boolean;
+}
 
 export class Proofs {
   readonly #connect: (node: string) => Promise<Backend>;
-  readonly #secrets = new Map<string, Promise<string | null>>();
+  readonly #secrets = new Map<string, Promise<Secret | null>>();
   readonly #proofs = new WeakMap<Backend, string>();
 
   /** @param connect opens a connection to a node in the database, for pgorbit's own account */
@@ -115,7 +130,10 @@ export class Proofs {
         throw error;
       });
       if (secret !== null) {
-        const proof = `set local ${SETTING} = '${hash('sha256', `${backend.connection.pid} ${secret}`)}'`;
+        const id = secret.hasConnectionIds
+          ? (await backend.run('select pg_catalog.pgxc_connection_id()'))[0]![0]
+          : backend.connection.pid;
+        const proof = `set local ${SETTING} = '${hash('sha256', `${id} ${secret.value}`)}'`;
         const [[isValid] = []] = await backend.run(
           `${proof}; select pg_catalog.pgxc_is_coordinator()`,
         );
@@ -134,11 +152,14 @@ export class Proofs {
     return this.#proofs.get(backend);
   }
 
-  async #read(node: string): Promise<string | null> {
+  async #read(node: string): Promise<Secret | null> {
     let backend: Backend | undefined;
     try {
       backend = await this.#connect(node);
-      return (await backend.run('select secret from pg_catalog.pgxc_secret'))[0]![0]!;
+      const [[value, hasIds] = []] = await backend.run(
+        "select secret, pg_catalog.to_regproc('pg_catalog.pgxc_connection_id') is not null from pg_catalog.pgxc_secret",
+      );
+      return { value: value!, hasConnectionIds: hasIds === 't' };
     } catch (error) {
       // undefined_table, or insufficient_privilege after REVOKE CONNECT, which the agent undoes.
       if (error instanceof UpstreamError && error.state.startsWith('42')) return null;
