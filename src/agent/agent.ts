@@ -300,6 +300,7 @@ export class Agent {
       view: this.view,
       usage: (group) => this.volumes.usageOf(group),
       site: (group) => this.keeper.viewOf(group),
+      running: () => this.operations.running(),
       decide: decideGroup,
       machines: () => machinesOf(view, store.members()),
       avoid: (host) => stepAside(this, host),

@@ -26,7 +26,7 @@ import { TOP_HANDLERS } from './handlers/top.ts';
 import { UNDO_HANDLERS } from './handlers/undo.ts';
 import { OPERATIONS_HANDLERS } from './handlers/operations.ts';
 import { admit, type Wish } from '../../decide/operation/admit.ts';
-import { onSource } from '../../decide/operation/stored.ts';
+import { runningOf } from '../operations/running.ts';
 
 const HANDLERS: Handlers = {
   ...ADOPTION_HANDLERS,
@@ -51,10 +51,9 @@ const HANDLERS: Handlers = {
   ...UNDO_HANDLERS,
 };
 
-/** The calls that need a primary or roles of the cluster's own, which it lacks during an adoption. */
+/** The calls whose row in the table of conflicts does not depend on their request. */
 const WISHES: Partial<Record<CallName, Wish>> = {
   'POST /v1/backup': 'backup',
-  'POST /v1/restore': 'restore',
   'POST /v1/branch/plan': 'branch',
   'POST /v1/branch/create': 'branch',
   'POST /v1/password': 'password',
@@ -62,7 +61,7 @@ const WISHES: Partial<Record<CallName, Wish>> = {
   'POST /v1/passwords': 'password',
   'POST /v1/detach': 'sites',
   'POST /v1/site/admit': 'sites',
-  'POST /v1/site/switchover': 'hand-over',
+  'POST /v1/site/switchover': 'sites',
   'POST /v1/site/promote': 'sites',
   'POST /v1/site/detach': 'sites',
 };
@@ -75,7 +74,7 @@ export const routesOf = (agent: Agent): ReadonlyMap<string, Route> =>
         const obstacle = call.leader ? agent.view.obstacle() : null;
         if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
         const wish = WISHES[call.name];
-        if (wish !== undefined) admit(wish, onSource(agent.view.secrets?.adoption));
+        if (wish !== undefined) admit(wish, runningOf(agent.view));
         return HANDLERS[call.name](agent, request as never, context);
       };
       const { callers, request } = call;

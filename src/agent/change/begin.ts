@@ -13,7 +13,6 @@ import type {
   PendingChange,
 } from '../../model/change.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { foreignLock } from '../leading/change-lock.ts';
 import { isSilence } from '../../common/rpc/silence.ts';
 import { currentStatus } from '../status/current-status.ts';
 import { settlePorts } from './ask-hosts.ts';
@@ -30,7 +29,8 @@ import type { ChangeRunner } from './runner.ts';
 import type { ChangeNeeds } from './phases.ts';
 import { begunBy, type CallContext } from '../rpc/server.ts';
 import { admit } from '../../decide/operation/admit.ts';
-import { onManifest } from '../../decide/operation/stored.ts';
+import { LOCK_ID } from '../../decide/operation/running.ts';
+import { runningOf } from '../operations/running.ts';
 
 type Leader = ChangeNeeds & { changes: ChangeRunner };
 
@@ -128,8 +128,6 @@ function begin(agent: Leader, request: ChangeRequest, manner: Manner): Promise<C
     if (request.revision !== undefined && request.revision !== revision) throw conflict();
     const wanted = wantedBy(request, document, status);
     if (view.isPaused) return duringPause(agent, request, manner, wanted);
-    if (wanted.changes.length > 0 && !manner.byCaller)
-      admit('change', foreignLock(view.lock, null));
 
     const draining = runner.document.pending;
     const isSilent =
@@ -139,7 +137,12 @@ function begin(agent: Leader, request: ChangeRequest, manner: Manner): Promise<C
     const cancels =
       (request.manifest !== undefined && !manner.byCaller) ||
       runner.progress(draining?.request.id)?.stuck === true;
-    if (draining !== null && !joins && !cancels) admit('change', onManifest(runner.document));
+    const groupsOf = ({ spec }: Pick<Wanted, 'spec'>): string => Object.keys(spec.groups).join();
+    const regroups = groupsOf(wanted) !== groupsOf(document ?? wanted);
+    if (!joins && (wanted.changes.length > 0 || (draining !== null && !cancels)))
+      admit(regroups ? 'regroup' : 'change', runningOf(view), {
+        own: [cancels ? draining?.request.id : undefined, manner.byCaller ? LOCK_ID : undefined],
+      });
     const said =
       document === null || joins
         ? { notes: [], warnings: [] }

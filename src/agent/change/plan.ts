@@ -16,8 +16,6 @@ import { checkHosts, hostsToCheck } from './ask-hosts.ts';
 import { checkBuilds } from './builds.ts';
 import { serversOf, type ChangeNeeds } from './phases.ts';
 import { requireChanges, type Wanted } from '../../common/change.ts';
-import { admit } from '../../decide/operation/admit.ts';
-import { onData, onSource } from '../../decide/operation/stored.ts';
 
 /**
  * Checks that the agents, the servers and the hosts can carry out the change. Pins the major version
@@ -34,11 +32,6 @@ export async function checkChange(
   requireChanges(status);
   refuseDatanodeChanges(agent.view, after);
   refuseLosingKept(status, after);
-  const regroups = Object.keys(after.groups).join() !== Object.keys(before.groups).join();
-  admit(regroups ? 'regroup' : 'change', [
-    ...[...agent.view.groups.values()].flatMap(({ record }) => onData(record)),
-    ...onSource(agent.view.secrets?.adoption),
-  ]);
   const hosts = hostsToCheck(before, after, changes);
   const { answers, silent } = await checkHosts(agent, hosts, { before, after }, status);
   // If none of these hosts can be asked, the leading agent's PostgreSQL judges the settings.

@@ -2,7 +2,9 @@ import { expect, it, vi } from 'vitest';
 import { setLock } from './change-lock.ts';
 import { LOCK_EXPIRY_MS } from '../../common/change.ts';
 
+const IDLE = { groups: new Map(), change: null, site: null, secrets: null, lock: null };
 const lockedSince = (ms: number) => ({
+  ...IDLE,
   lock: { holder: 'a', command: 'up', revision: 7, seenAt: performance.now() - ms },
 });
 
@@ -23,7 +25,7 @@ it('lets another command take the lock only after the lock has expired', async (
 
 it('refuses the second of two commands that find the lock free', async () => {
   const store = { compareAndSet: async () => ({ ok: false as const, current: null }) };
-  await expect(
-    setLock(store, { lock: null }, { holder: 'b', command: 'up' }),
-  ).rejects.toMatchObject({ code: 'locked' });
+  await expect(setLock(store, IDLE, { holder: 'b', command: 'up' })).rejects.toMatchObject({
+    code: 'locked',
+  });
 });

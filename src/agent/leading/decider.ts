@@ -55,6 +55,8 @@ export interface DeciderOptions {
   usage: (group: string) => DecisionInput['usage'];
   /** The state of the two sites, as far as it affects the group; null without another site. */
   site: (group: string) => SiteView | null;
+  /** Default: only the group's own operations run. */
+  running?: () => DecisionInput['running'];
   /** Called while the agent of this host should not lead, because its disk hangs. */
   avoid?: (host: string) => void;
   /** Called after the reports of a host have been taken. */
@@ -294,7 +296,11 @@ export class Decider {
       throw new PgorbitError('state-conflict', `group ${name} is still being created`, {
         hint: 'wait until `pgorbit status` shows it',
       });
-    return { current, accepted: accept(this.#input(spec, group, current.record), current.record) };
+    const input = {
+      ...this.#input(spec, group, current.record),
+      running: this.#options.running?.(),
+    };
+    return { current, accepted: accept(input, current.record) };
   }
 
   /** Waits for reports that may arrive in a moment, so that a request is judged by them. */

@@ -2,16 +2,8 @@
 import { Announcement, type Announced } from '../../common/announce.ts';
 import type { Calls } from '../../common/api/calls.ts';
 import { chooseOperation, refuseCancel } from '../../decide/operation/choose.ts';
-import {
-  ofRequest,
-  ofResult,
-  onData,
-  onManifest,
-  onMembers,
-  onSites,
-  onSource,
-  progressIn,
-} from '../../decide/operation/stored.ts';
+import { LOCK_ID, type Running } from '../../decide/operation/running.ts';
+import { ofRequest, ofResult, progressIn } from '../../decide/operation/stored.ts';
 import { withoutHandOver } from '../../decide/site/request.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import { ended, sentenceOf, type Envelope } from '../../model/operation.ts';
@@ -19,6 +11,7 @@ import type { ChangeRunner } from '../change/runner.ts';
 import type { Needs } from '../needs.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { Board } from './board.ts';
+import { runningOf } from './running.ts';
 
 type OperationNeeds = Needs<'view' | 'store' | 'decider' | 'keeper' | 'clientOf' | 'config'> &
   Needs<'tell' | 'now' | 'isDecider'> & { changes: ChangeRunner };
@@ -36,6 +29,10 @@ export class Operations {
   constructor(agent: OperationNeeds, isCurrent: () => boolean) {
     this.#agent = agent;
     this.#isCurrent = isCurrent;
+  }
+
+  running(): Running {
+    return runningOf(this.#agent.view);
   }
 
   /** The running operations first, and then the newest first. */
@@ -103,14 +100,9 @@ export class Operations {
   #stored(): Envelope[] {
     const { view, changes } = this.#agent;
     const records = [...view.groups.values()].map(({ record }) => record);
-    const held = [
-      ...records.flatMap((record) => [...onMembers(record), ...onData(record)]),
-      ...onManifest(changes.document),
-      ...onSites(view.site?.document.handOver),
-      ...onSource(view.secrets?.adoption),
-    ];
     return [
-      ...held.map(({ operation }) => operation),
+      // The command that has the lock announces itself.
+      ...this.running().filter(({ id }) => id !== LOCK_ID),
       ...records.flatMap(({ group, results }) => results.map((one) => ofResult(group, one))),
       ...changes.document.ended.map(({ request, error }) => ended(ofRequest(request), error)),
     ];

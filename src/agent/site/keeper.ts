@@ -21,7 +21,7 @@ import { isFresh, siteView, type Heard } from '../../decide/site/view.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
 import { SITE_KEY } from '../../consensus/store.ts';
 import type { KeeperOptions } from './options.ts';
-import { onMembers } from '../../decide/operation/stored.ts';
+import { runningOf } from '../operations/running.ts';
 
 /**
  * How often to poll the other site: normally, and while one of the sites hands over to the other.
@@ -172,7 +172,7 @@ export class SiteKeeper {
           record === undefined
             ? 'it is still being created'
             : record.promotion && `${record.promotion.candidate} is being promoted`;
-        return [name, { ...facts, busy, held: record ? onMembers(record) : [] }];
+        return [name, { ...facts, busy }];
       }),
     );
     const { heard } = this;
@@ -181,6 +181,7 @@ export class SiteKeeper {
       self: { cluster: config.cluster, clusterId: config.clusterId },
       answer: isFresh(heard, now()) ? heard.answer : null,
       groups,
+      running: runningOf(view),
     };
   }
 

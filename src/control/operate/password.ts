@@ -7,7 +7,7 @@ import { withCluster } from '../../common/client/cluster.ts';
 import type { Control } from '../../common/control.ts';
 import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 import { admit } from '../../decide/operation/admit.ts';
-import { onSource } from '../../decide/operation/stored.ts';
+import { runningAt } from '../../decide/operation/running.ts';
 
 /**
  * Sets the password on the primary of every group, then stores it. If a step fails, the servers get
@@ -20,8 +20,9 @@ export function changePassword(
   password: string,
 ): Promise<{ user: string; otherSite: string | null }> {
   return withCluster(control, async (cluster) => {
-    const { groups, site, adoption } = await cluster.status();
-    if (adoption !== undefined) admit('password', onSource((await cluster.secrets()).adoption));
+    const status = await cluster.status();
+    admit('password', runningAt(status));
+    const { groups, site } = status;
     const { superuser, agent } = await fetchLogins(control, cluster);
     const primaries = site?.role === 'standby' ? [] : groups.map(primaryOf);
     const store = (value: string): Promise<unknown> =>

@@ -1,16 +1,8 @@
 /** What the status of a cluster says against an undo. Pure. */
 import type { StatusDocument } from '../../model/api.ts';
-import type { Envelope } from '../../model/operation.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { admit, type Hold } from '../operation/admit.ts';
-
-function holdOf({ kind, phase }: Envelope): Hold | null {
-  if (kind === 'adoption') return kind;
-  if (kind === 'site-switchover') return 'hand-over';
-  if (kind !== 'restore' && kind !== 'upgrade' && kind !== 'rollback') return null;
-  if (phase === 'prepare') return kind;
-  return kind === 'restore' ? 'new-data' : 'new-major';
-}
+import { admit } from '../operation/admit.ts';
+import { runningAt } from '../operation/running.ts';
 
 export const shardedRefusal = (): PgorbitError =>
   new PgorbitError(
@@ -25,17 +17,12 @@ export const shardedRefusal = (): PgorbitError =>
  * @param group the group that is to be written; null for a search, which only an adoption prevents
  * @throws `usage`, `unsafe`, `state-conflict`
  */
-export function refuseUndo(
-  { cluster, groups, site, operations = [] }: StatusDocument,
-  group: string | null,
-): void {
+export function refuseUndo(status: StatusDocument, group: string | null): void {
+  const { cluster, groups, site } = status;
   if (groups.some(({ sharding }) => sharding !== undefined)) throw shardedRefusal();
-  const held = operations.flatMap((operation) => {
-    const hold = holdOf(operation);
-    const matters = group === null ? hold === 'adoption' : (operation.group ?? group) === group;
-    return hold !== null && matters ? { hold, operation } : [];
-  });
-  admit('undo', held);
+  const running = runningAt(status);
+  if (group === null) admit('search', running);
+  else admit('undo', running, { group });
   if (site?.role === 'standby')
     throw new PgorbitError('unsafe', `cluster ${cluster} is a standby site, which only follows`, {
       hint: `run the command at the primary site, ${site.peer.cluster}`,

@@ -1,5 +1,6 @@
 /** The input of a decision about a group, and the queries on it that several rules share. */
 import { PgorbitError } from '../../system/errors.ts';
+import type { Running } from '../operation/running.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { NO_TERM } from './quorum.ts';
 import type { VolumeStatus } from '../../model/api.ts';
@@ -59,6 +60,8 @@ export interface DecisionInput {
   archive?: ArchiveReport | null;
   /** This cluster's role as one of two sites; null if it has no second site. */
   site: SiteView | null;
+  /** The operations of the whole cluster. Only requests get them: a failover waits for none. */
+  running?: Running | undefined;
 }
 
 export interface Decision {

@@ -12,8 +12,8 @@ import { startPromotion } from './promotion.ts';
 import { acknowledgementsOf } from './quorum.ts';
 import { hasSeveralDisks, voterSets } from './witnesses.ts';
 import type { GroupRecord, MaintenanceRequest, OperateRequest } from '../../model/record.ts';
-import { admit } from '../operation/admit.ts';
-import { isAutomatic, onData, onMembers } from '../operation/stored.ts';
+import { admitInGroup } from './conflicts.ts';
+import { isAutomatic } from '../operation/stored.ts';
 
 type Of<K extends MaintenanceRequest['kind']> = Extract<MaintenanceRequest, { kind: K }>;
 
@@ -27,7 +27,7 @@ export function acceptMaintenance(
   request: MaintenanceRequest,
 ): { record: GroupRecord; events: Context['events'] } {
   const context = new Context(input, record);
-  admit(request.kind, onData(record));
+  if (request.kind !== 'stop') admitInGroup(context, request.kind);
   if (request.kind === 'resume') resume(context);
   else if (record.systemIdentifier === null)
     throw new PgorbitError('state-conflict', `group ${record.group} is still being created`, {
@@ -74,7 +74,7 @@ function cancelAutomatic(context: Context, why: string): void {
 function stop(context: Context, { member: name, force, at }: Of<'stop'>): void {
   if (isStopped(context, name)) return;
   cancelAutomatic(context, 'canceled by `pgorbit stop`');
-  admit('stop', onMembers(context.record));
+  admitInGroup(context, 'stop');
   const { group, promotion } = context.record;
   if (promotion !== null)
     throw new PgorbitError('state-conflict', `group ${group} is busy: a promotion is in progress`, {

@@ -26,7 +26,8 @@ import { IMAGE_DELETED } from '../../model/images.ts';
 import type { MemberProblem, PageCheck } from '../../model/report.ts';
 import type { RestoreAction } from '../../model/restore.ts';
 import { traitsOf } from '../../model/storage.ts';
-import { admit, type Wish } from '../operation/admit.ts';
+import type { Wish } from '../operation/admit.ts';
+import { admitInGroup } from './conflicts.ts';
 import { ofResult, onData, onMembers } from '../operation/stored.ts';
 import type { Begun } from '../../model/operation.ts';
 import { failRestore } from './restore.ts';
@@ -74,7 +75,7 @@ function sign(context: Context, id: string, begun: Begun): void {
 
 function cancel(context: Context, id: string, why: string): void {
   const { record } = context;
-  const running = [...onMembers(record), ...onData(record)].map(({ operation }) => operation);
+  const running = [...onMembers(record), ...onData(record)];
   const ended = record.results.map((result) => ofResult(record.group, result));
   refuseCancel(chooseOperation([...running, ...ended], id));
   if (record.restore?.id === id) failRestore(context, why);
@@ -90,18 +91,15 @@ function wishOf({ operation, promotion }: GroupRecord, request: OperateRequest):
 }
 
 function begin(context: Context, request: OperateRequest & Reasoned, id: string): void {
-  const { record, input } = context;
-  const wish = wishOf(record, request);
-  admit(wish, [...onData(record), ...(input.site?.held ?? [])]);
+  const yielding = admitInGroup(context, wishOf(context.record, request));
   refuseForSite(context, request);
   refuseForMaintenance(context, request);
-  const [held] = onMembers(record, (member) => context.report(member)?.error !== null);
-  if (held !== undefined && admit(wish, [held]))
+  if (yielding !== null)
     finish(
       context,
       false,
-      held.hold === 'copying'
-        ? `a ${request.kind} was requested; ${held.operation.subject} is still being copied`
+      yielding.kind === 'reinit' && yielding.phase === 'attach'
+        ? `a ${request.kind} was requested; ${yielding.subject} is still being copied`
         : `canceled by a new request: ${request.kind}`,
     );
   if (request.kind === 'reload') reload(context, request, id);

@@ -7,12 +7,12 @@ import { finish } from './finish.ts';
 import { endRestore, failRestore, PATIENCE_MS, preparationOf } from './restore.ts';
 import { newestTimeline, nextTimeline } from './timelines.ts';
 import { answers, wantedRollback, wantedUpgrade, type Wanted } from './upgrade-request.ts';
-import { admit } from '../operation/admit.ts';
-import { onData } from '../operation/stored.ts';
+import { admitInGroup } from './conflicts.ts';
 
 /** @throws PgorbitError if the request has to be refused */
 export function acceptRestore(context: Context, action: RestoreAction, id: string): void {
   const { restore } = context.record;
+  admitAction(context, action);
   switch (action.do) {
     case 'begin':
       return begin(context, id, onNewTimeline(context, chooseMember(context), action.source));
@@ -124,14 +124,33 @@ function begin(context: Context, id: string, { member, source, timeline }: Wante
   });
 }
 
-/** A switch gives way only if it can't be completed, because its member has failed. */
-function replace(context: Context, { step, member }: Restore, by: RestoreSource): void {
+const hasSwitchFailed = (context: Context, { step, member }: Restore): boolean =>
+  step === 'switch' &&
+  (context.silence(member) > PATIENCE_MS || (context.report(member)?.failures ?? 0) > 0);
+
+/** A switch that can't be completed gives way to a restore, a rollback, or another of its kind. */
+function admitAction(context: Context, action: RestoreAction): void {
+  if (action.do === 'switch' || action.do === 'cancel') return;
+  const { restore } = context.record;
+  const isRehearsal = action.do === 'upgrade' && action.rehearse;
+  const wish =
+    action.do === 'begin' || action.do === 'undo'
+      ? 'restore'
+      : isRehearsal
+        ? 'rehearsal'
+        : action.do;
+  const replaces =
+    restore !== undefined &&
+    hasSwitchFailed(context, restore) &&
+    ['restore', 'rollback', purposeOf(restore.source)].includes(wish);
+  admitInGroup(context, wish, replaces ? restore.id : undefined);
+}
+
+function replace(context: Context, restore: Restore, by: RestoreSource): void {
   const another = `another ${purposeOf(by)} was requested`;
-  const hasFailed =
-    context.silence(member) > PATIENCE_MS || (context.report(member)?.failures ?? 0) > 0;
-  if (step === 'switch' && hasFailed)
-    endRestore(context, false, `${member} could not switch, and ${another}`);
-  else if (admit(purposeOf(by), onData(context.record))) failRestore(context, another);
+  if (hasSwitchFailed(context, restore))
+    endRestore(context, false, `${restore.member} could not switch, and ${another}`);
+  else failRestore(context, another);
 }
 
 function stopWriters(context: Context, restore: Restore, at: string): void {
@@ -164,7 +183,6 @@ function stopWriters(context: Context, restore: Restore, at: string): void {
 
 function discard(context: Context): void {
   const { members, primary } = context.record;
-  admit('discard', onData(context.record));
   if (primary === null)
     throw new PgorbitError(
       'state-conflict',

@@ -4,7 +4,6 @@
  * follows the other site.
  */
 import type { Endpoint, GroupRecord, WalPosition } from '../../model/record.ts';
-import type { Held } from '../operation/admit.ts';
 
 export interface SiteView {
   /** Present if the other site is a foreign server that the cluster is adopting. */
@@ -15,8 +14,6 @@ export interface SiteView {
   side: 0 | 1;
   /** What the primaries have to do while this site hands over; null if it does not. */
   handOver: 'checkpoint' | 'stop' | null;
-  /** That hand-over as an operation. */
-  held?: Held[];
   /**
    * Whether this site became a standby by a hand-over. Its primaries were then stopped cleanly, so
    * none of their WAL conflicts with the other site.

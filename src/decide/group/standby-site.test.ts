@@ -2,7 +2,6 @@ import { describe, expect, test } from 'vitest';
 import { DATA_HINTS } from '../../model/repair.ts';
 import { Scene, down, memberSpec } from './testing/build.ts';
 import type { SiteUpstream, SiteView } from './site-view.ts';
-import { onSites } from '../operation/stored.ts';
 
 const upstream = (patch: Partial<SiteUpstream> = {}): SiteUpstream => ({
   endpoint: { member: 'n1', address: '10.0.0.1', port: 5432, site: 'b' },
@@ -231,7 +230,6 @@ describe('while a site hands over, a group', () => {
       role: 'primary',
       side: 1,
       handOver,
-      held: onSites(handOver && { epoch: 2, to: 'b', step: handOver, ends: {} }),
       peerSlot: 'pgorbit_site_b',
       upstream: null,
     });

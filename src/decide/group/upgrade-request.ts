@@ -3,8 +3,6 @@ import type { Restore, RestoreAction } from '../../model/restore.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { isMember, type Context } from './context.ts';
 import { refuseUnknown } from './news.ts';
-import { admit } from '../operation/admit.ts';
-import { onData, onMembers } from '../operation/stored.ts';
 
 export type Wanted = Pick<Restore, 'member' | 'source' | 'timeline'>;
 
@@ -14,10 +12,6 @@ export function wantedUpgrade(
 ): Wanted {
   const { do: _, ...wanted } = action;
   const { group, primary, engine = context.input.engine } = context.record;
-  const wish = wanted.rehearse ? 'rehearsal' : 'upgrade';
-  // One of the same kind is judged when it is replaced, since its switch may have failed.
-  const others = onData(context.record).filter(({ operation }) => operation.kind !== wish);
-  admit(wish, [...others, ...onMembers(context.record)]);
   refuseUnknown(context, primary);
   const report = primary === null ? null : context.report(primary);
   if (primary === null || report?.ready !== true)

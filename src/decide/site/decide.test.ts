@@ -3,6 +3,7 @@ import type { SiteAnswer, HandOver, SiteDocument } from '../../model/site.ts';
 import { decideSite, type GroupFacts, type SiteInput } from './decide.ts';
 import { nextEpoch } from './document.ts';
 import { promoteSite, switchover, type Ask } from './request.ts';
+import { NOTHING_RUNS } from '../operation/running.ts';
 import { answer, site } from './testing/build.ts';
 
 const facts = (
@@ -157,6 +158,7 @@ describe('a user', () => {
     own,
     self: { cluster: 'a', clusterId: 'id-a' },
     answer: of,
+    running: NOTHING_RUNS,
     groups: { main: { busy: null, ...group } },
   });
 

@@ -8,7 +8,8 @@ import type { WalPosition } from '../../model/record.ts';
 import type { SiteAnswer, SiteDocument } from '../../model/site.ts';
 import { offer, type GroupFacts } from './decide.ts';
 import { nextEpoch } from './document.ts';
-import { admit, type Held } from '../operation/admit.ts';
+import { admit } from '../operation/admit.ts';
+import type { Running } from '../operation/running.ts';
 import type { Begun } from '../../model/operation.ts';
 
 /**
@@ -23,7 +24,8 @@ export interface Ask {
   self: { cluster: string; clusterId: string };
   /** The other site's last answer; null if it is too old. */
   answer: SiteAnswer | null;
-  groups: Readonly<Record<string, GroupFacts & { busy: string | null; held?: Held[] }>>;
+  groups: Readonly<Record<string, GroupFacts & { busy: string | null }>>;
+  running: Running;
 }
 
 /**
@@ -89,7 +91,7 @@ export const withoutHandOver = (own: SiteDocument): SiteDocument => ({
 export const otherSite = ({ own, self }: Ask): string =>
   own.role === 'primary' || own.handOver !== null ? own.peer.cluster : self.cluster;
 
-function refuseUnready({ own, answer, groups }: Ask): void {
+function refuseUnready({ own, answer, groups, running }: Ask): void {
   const { cluster } = own.peer;
   const hint =
     'After a switchover, the sites need some seconds: try again. `pgorbit status` on both sites has the details.';
@@ -101,9 +103,9 @@ function refuseUnready({ own, answer, groups }: Ask): void {
   // hand-over.
   if (answer?.site?.role !== 'standby' || answer.site.epoch !== own.epoch)
     refuse(`${cluster} cannot take over: it is not a standby site of this cluster at the moment`);
+  admit('hand-over', running);
   for (const [name, facts] of Object.entries(groups)) {
     const there = answer?.groups[name];
-    admit('hand-over', facts.held ?? []);
     if (facts.busy !== null)
       throw new PgorbitError('state-conflict', `group ${name} is busy: ${facts.busy}`, {
         hint: 'Try again when that is done.',

@@ -2,7 +2,6 @@
 import type { SiteView } from '../group/site-view.ts';
 import type { SiteAnswer, SiteDocument } from '../../model/site.ts';
 import { siteFollowerName, siteSlotName } from './document.ts';
-import { onSites } from '../operation/stored.ts';
 
 /** An answer older than this may no longer describe the other site's current state. */
 const ANSWER_FRESH_MS = 3_000;
@@ -32,7 +31,6 @@ export function siteView(
     role: site.role,
     side: site.side,
     handOver,
-    ...(handOver !== null && { held: onSites(site.handOver) }),
     handedOver,
     // The other site fetches the remaining WAL from here until it has taken over.
     peerSlot: site.role === 'primary' || handedOver ? siteSlotName(site.peer.cluster) : null,

@@ -11,7 +11,7 @@ import { archiveAt, placeOf, repositoryOf, type RepositoryOptions } from '../rep
 import type { StoredBackup } from '../stored.ts';
 import { takeOf, type TakeRequest } from './take.ts';
 import { admit } from '../../decide/operation/admit.ts';
-import { onSource } from '../../decide/operation/stored.ts';
+import { runningAt } from '../../decide/operation/running.ts';
 
 /** Where and how a backup is stored. The manifest has the defaults for its own repository. */
 export interface DestinationOptions extends RepositoryOptions {
@@ -31,8 +31,7 @@ export async function backUp(
   request: Omit<TakeRequest, 'store' | 'bundling'>,
 ): Promise<StoredBackup[]> {
   const { spec } = await cluster.document();
-  const { adoption } = await cluster.secrets();
-  admit('backup', onSource(adoption));
+  admit('backup', runningAt(await cluster.status()));
   const meant = chooseClientGroup(Object.values(spec.groups), request.group);
   const { where } = await placeOf(control, {
     named: repository.repo,

@@ -7,8 +7,6 @@ import { byLeader } from '../../leading/leader.ts';
 import type { Handlers } from '../handler.ts';
 import { CHANGE_FORWARD_MS } from '../../../common/api/define.ts';
 import type { ChangePlan } from '../../../common/api/calls/change.ts';
-import { admit } from '../../../decide/operation/admit.ts';
-import { onManifest } from '../../../decide/operation/stored.ts';
 
 export const CHANGE_HANDLERS = {
   'POST /v1/change': (agent, request, context) => {
@@ -26,8 +24,6 @@ export const CHANGE_HANDLERS = {
   'POST /v1/check': checkOwnHost,
 
   'POST /v1/lock': async (agent, request, { by }) => {
-    if (request.command !== null && agent.view.lock?.holder !== request.holder)
-      admit('lock', onManifest(agent.changes.document));
     await setLock(agent.store, agent.view, request, by);
     return {};
   },

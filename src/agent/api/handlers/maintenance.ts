@@ -7,7 +7,7 @@ import type { Agent } from '../../agent.ts';
 import { currentStatus } from '../../status/current-status.ts';
 import type { Handlers } from '../handler.ts';
 import { admit } from '../../../decide/operation/admit.ts';
-import { onManifest } from '../../../decide/operation/stored.ts';
+import { runningOf } from '../../operations/running.ts';
 import { begunBy } from '../../rpc/server.ts';
 
 /** An older agent would fail over and restart as usual, as a leader or on its own host. */
@@ -24,7 +24,7 @@ export const MAINTENANCE_HANDLERS = {
   'POST /v1/pause': (agent, _, context) =>
     agent.changes.inTurn(async () => {
       await requireAgents(agent, 'a pause');
-      admit('pause', onManifest(agent.changes.document));
+      admit('pause', runningOf(agent.view));
       const records = [...agent.view.groups.values()].map(({ record }) => record);
       const at = pausedSince(records) ?? new Date().toISOString();
       // A group that is still being created refuses, which it has to do before the others are paused.
@@ -60,7 +60,7 @@ export const MAINTENANCE_HANDLERS = {
     let successor = agent.view.groups.get(group)?.record.promotion?.candidate ?? null;
     try {
       if (kind === 'pause' || kind === 'stop') await requireAgents(agent, `a ${kind}`);
-      if (kind === 'pause') admit('pause', onManifest(agent.changes.document));
+      if (kind === 'pause') admit('pause', runningOf(agent.view));
       const { operation } = decider.rehearse(group, (input, record) =>
         kind === null ? { record, events: [] } : acceptRehearsed(input, record, kind, member),
       );

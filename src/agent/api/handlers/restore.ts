@@ -5,8 +5,6 @@ import { PgorbitError } from '../../../system/errors.ts';
 import { currentStatus } from '../../status/current-status.ts';
 import type { Handlers } from '../handler.ts';
 import { begunBy } from '../../rpc/server.ts';
-import { admit } from '../../../decide/operation/admit.ts';
-import { onManifest } from '../../../decide/operation/stored.ts';
 
 export const RESTORE_HANDLERS = {
   'POST /v1/restore': async (agent, request, context) => {
@@ -27,11 +25,6 @@ export const RESTORE_HANDLERS = {
       const refusal =
         (isMajor ? whyNoUpgrade(spec, site !== null) : null) ??
         whyNotInPlace(spec, request.group, site !== null);
-      if (request.action.do === 'upgrade')
-        admit(
-          request.action.rehearse ? 'rehearsal' : 'upgrade',
-          onManifest(agent.changes.document),
-        );
       if (refusal !== null && request.action.do !== 'discard') throw refusal;
     }
     return {

@@ -2,6 +2,7 @@
  * Specs, records and reports for tests. The default is a healthy group with the primary n1 and the
  * replicas n2 and n3.
  */
+import { runningIn, type Running, type Stores } from '../../operation/running.ts';
 import { Context, type DecisionInput, type GroupUsage, type Seen } from '../context.ts';
 import { decideGroup } from '../decide.ts';
 import { GROUP } from '../../../manifest/defaults.ts';
@@ -149,6 +150,8 @@ export class Scene {
   usage: GroupUsage | null = null;
   archive: ArchiveReport | null = null;
   site: DecisionInput['site'] = null;
+  /** What runs outside the group, apart from the hand-over in `site`. */
+  stores: Partial<Stores> = {};
   events: string[] = [];
   /** The flush position of the followers, as the primary reports it. */
   flush: string | null = null;
@@ -209,7 +212,20 @@ export class Scene {
       usage: this.usage ?? usageWith(this.shares, this.record),
       archive: this.archive,
       site: this.site,
+      running: this.operations(),
     };
+  }
+
+  operations(): Running {
+    const step = this.site?.handOver;
+    return runningIn({
+      records: this.record === null ? [] : [this.record],
+      changes: undefined,
+      handOver: step && { epoch: 2, to: 'b', step, ends: {} },
+      adoption: undefined,
+      lock: null,
+      ...this.stores,
+    });
   }
 
   /** Another agent begins to lead, which has only the present reports. */

@@ -2,6 +2,7 @@
  * A model of two sites with one group each. Documents and decisions are the real ones; a group's
  * WAL is a list of writes. The test chooses which of the possible events happens next.
  */
+import { NOTHING_RUNS } from '../../operation/running.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import type { SiteAnswer, SiteDocument } from '../../../model/site.ts';
 import { decideSite, type GroupFacts } from '../decide.ts';
@@ -236,6 +237,7 @@ const askOf = (site: Site, name: Name) => ({
   self: { cluster: name, clusterId: name },
   answer: site.answer,
   groups: { main: facts(site) },
+  running: NOTHING_RUNS,
 });
 
 function decide(site: Site, name: Name): void {
