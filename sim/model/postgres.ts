@@ -52,6 +52,8 @@ export class ModelPostgres extends Server {
   replay: 'normal' | 'slow' | 'paused' = 'normal';
   /** Whether a smart shutdown is waiting for sessions to end. */
   smart = false;
+  /** Whether a backend ignores SIGTERM, so that a shutdown never ends. */
+  hasStuckBackend = false;
   readonly commits: SyncCommits;
   /** The last restartpoint. A copy of the data without WAL has to continue from here. */
   restartPoint = 0;
@@ -361,6 +363,7 @@ export class ModelPostgres extends Server {
     this.phase = 'stopping';
     this.commits.abandon();
     this.smart = false;
+    if (this.hasStuckBackend) return;
     const { random } = this.world;
     this.#writeAfter(random.chance(0.1) ? random.int(500, 3_000) : random.int(10, 200), () => {
       const { wal } = this.data;

@@ -135,7 +135,12 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
     },
     blockedChildOf: (pid) =>
       disks.servers.some((one) => one.pid === pid && one.waitsForDisk) ? -pid : null,
-    serverChildren: () => [],
+    serverChildren: (pid) =>
+      disks.servers.some(
+        (one) => one.pid === pid && one instanceof ModelPostgres && one.hasStuckBackend,
+      )
+        ? [{ pid: -pid, kind: 'backend', state: 'sleeping', runs: 0, title: 'a backend' }]
+        : [],
     resumeProcess: () => undefined,
     async openCgroup(name) {
       await pause();

@@ -11,6 +11,9 @@ import { ModelPostgres } from './postgres.ts';
 import { beginOf, historyOf, lsnOf, positionOnDisk, timelineOf } from './wal.ts';
 import type { Marker } from '../../src/contract/member-files.ts';
 
+/** Marks a line of the configuration that ALTER SYSTEM has written. */
+export const ALTERED = '# altered';
+
 /** A placeholder for operations that no simulated step uses. */
 export const notSimulated = (): Promise<never> =>
   Promise.reject(new TypeError('this effect is not simulated'));
@@ -134,7 +137,7 @@ export function dataDirectoryOf(agent: ModelAgent, path: string): DataDirectory 
           data === null
             ? { unreadable: 'there is no pg_control' }
             : ({ state: data.state, limits: LIMITS } as ControlData),
-        changes: [],
+        changes: data?.conf.includes(ALTERED) === true ? ['a setting was altered'] : [],
       };
     },
     async initdb() {
