@@ -90,6 +90,21 @@ it.each(['idle', 'busy'])(
   },
 );
 
+it('keeps the last connection of a busy client on a full server, and lets a new kind wait', async () => {
+  const router = await start();
+  const busy = await router.connect();
+  const pid = await value(busy, 'select pg_backend_pid()');
+  const work = async (): Promise<void> => {
+    for (let round = 0; round < 30; round += 1)
+      expect(await value(busy, 'select pg_backend_pid() from pg_sleep(0.1)')).toBe(pid);
+  };
+  await fill();
+  await work();
+  const other = router.connect({ application_name: 'other' });
+  await work();
+  expect(await value(await other, 'select 1')).toBe(1);
+});
+
 it("takes no client's connection for the agent's check", async () => {
   const router = await start({ connections: 1 });
   const client = await router.connect();

@@ -61,6 +61,8 @@ const CROWDED_BELOW = 3;
 /** There, connections are given back after this time, except one each for a few kinds with clients. */
 const CROWDED_IDLE_MS = 900;
 const CROWDED_KEPT = 3;
+/** Those few make room for another kind only after this idle time, since the room may go to anybody. */
+const IN_USE_MS = 3_000;
 /**
  * Other routers may be waiting for a full server. A busy pool therefore closes a fraction of its
  * connections now and then, and gives them time to try. Large pools give more, so the shares even out.
@@ -291,7 +293,7 @@ export class BackendPool {
         else {
           const resting = this.#longestResting(next.kind);
           if (resting === undefined) {
-            if (!this.#refusals.arePartial) break;
+            if (!this.#refusals.arePartial && !this.#hasFewLeft) break;
             at += 1;
             continue;
           }
@@ -352,7 +354,7 @@ export class BackendPool {
     let vacating: Promise<unknown> | undefined;
     if (this.#count >= this.limit || performance.now() < (refusal?.retryAt ?? 0)) {
       // Make room by closing a free connection of another kind.
-      const other = this.#free.find(({ backend }) => makesRoom(backend, refusal));
+      const other = this.#free.find(({ backend }) => this.#mayReplace(backend, refusal));
       if (other === undefined) return false;
       if (refusal === undefined && !this.isCrowded) this.#displace(other.backend);
       else {
@@ -410,6 +412,18 @@ export class BackendPool {
     void backend.countsUntil.then(ended);
   }
 
+  get #hasFewLeft(): boolean {
+    return this.isCrowded && this.#keys.size <= CROWDED_KEPT && this.#keys.size < this.limit;
+  }
+
+  /** Whether the connection may be closed, so that one of another kind can be opened. */
+  #mayReplace(backend: Backend, refusal: Refusal | undefined): boolean {
+    const isInUse = this.#hasFewLeft && this.#now - backend.restedAt < IN_USE_MS;
+    return (
+      makesRoom(backend, refusal) && !(isInUse && this.countOf(this.#keys.get(backend)!) === 1)
+    );
+  }
+
   /** Prefers a connection of this kind, because any other would have to be reopened. */
   #longestResting(kind: Kind): Backend | undefined {
     const { key } = kind;
@@ -417,7 +431,7 @@ export class BackendPool {
     let first: Backend | undefined;
     for (const backend of this.#resting) {
       if (this.#keys.get(backend) === key) return backend;
-      if (first === undefined && makesRoom(backend, refusal)) first = backend;
+      if (first === undefined && this.#mayReplace(backend, refusal)) first = backend;
     }
     return first;
   }
