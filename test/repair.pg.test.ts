@@ -128,6 +128,15 @@ describe.each(onVersion(18))('repairs in a quorum group, PostgreSQL %i', (versio
     await cluster.must('backup', '--to', to, '--source', 'n1');
   });
 
+  test('a replica whose control file is damaged is copied again', async () => {
+    const dataDir = (await askMember(cluster, 'show data_directory', 'n1'))!;
+    await cluster.must('stop', 'n1');
+    writeFileSync(join(dataDir, 'global/pg_control'), Buffer.alloc(8192));
+    await cluster.cli('start', 'n1');
+    await cluster.waitHealthy();
+    expect(await rowsOn('n1')).toBe('1000');
+  });
+
   test('a replica whose data directory was deleted is copied again, and has not diverged', async () => {
     const dataDir = (await askMember(cluster, 'show data_directory', 'n1'))!;
     // A running server would create files meanwhile.

@@ -50,7 +50,7 @@ export interface DataLook {
   /** The text of pgorbit.conf. */
   config: string | null;
   /** The contents of pg_control, or the reason why it could not be read. */
-  control: ControlData | { unreadable: string };
+  control: ControlData | { unreadable: string; isDamaged?: boolean };
   /** Changes that somebody has made to the configuration files, as returned by changedFiles(). */
   changes: string[];
 }
@@ -151,7 +151,10 @@ const look = task(
       keptText(config).catch(() => null),
       kept
         .of(file, () => readControlFile(dataDir))
-        .catch((error: unknown) => ({ unreadable: toReport(error).message })),
+        .catch((error: unknown) => ({
+          unreadable: toReport(error).message,
+          ...(errnoOf(error) === 'postgres-failed' && { isDamaged: true }),
+        })),
       changedFiles(dataDir, written, quorum, keptText).catch(() => []),
     ]);
     const gone =

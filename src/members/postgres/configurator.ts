@@ -9,6 +9,7 @@ import type {
   DataDirectory,
 } from '../../engine/data-directory.ts';
 import type { Goal } from '../../model/record.ts';
+import { DATA_HINTS } from '../../model/repair.ts';
 import { allEnded } from '../../system/all-ended.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { LastResult, same } from '../../system/same.ts';
@@ -193,7 +194,11 @@ export class Configurator {
     const keep = goal.kind === 'checkpoint' || goal.kind === 'drain' || goal.kind === 'stop';
     const kept = keep ? config : null;
     if (kept === null && standby && 'unreadable' in control)
-      throw new PgorbitError('postgres-failed', control.unreadable);
+      throw new PgorbitError(
+        'postgres-failed',
+        control.unreadable,
+        control.isDamaged === true ? { hint: DATA_HINTS.reinitialize } : {},
+      );
     const limits = standby && 'limits' in control ? control.limits : null;
     const { spec, engine, addresses, ips, tls, routed } = orders;
     const from = [spec, engine, addresses, ips, tls, routed, environment.secrets];
