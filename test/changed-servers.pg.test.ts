@@ -237,6 +237,19 @@ test('a member whose host is down during `set` removes the setting when it start
   expect(await askMember(cluster, 'show work_mem', 'n2')).toBe('4MB');
 });
 
+test.each(['session', 'local'])(
+  'a typo in %s_preload_libraries by ALTER SYSTEM is taken back',
+  async (kind) => {
+    const name = `${kind}_preload_libraries`;
+    await configure(`set ${name} = auto_explian`);
+    await expect
+      .poll(() => messages('setting-put-back'))
+      .toContainEqual(expect.stringContaining(name));
+    await cluster.waitHealthy();
+    expect(await askMember(cluster, `show ${name}`)).toBe('');
+  },
+);
+
 test('servers keep their settings if the new ones would prevent them from starting', async () => {
   await askMember(cluster, "begin; create table one (); prepare transaction 'open'");
   expect(await cluster.cli('set', 'max_prepared_transactions=0')).toMatchObject({

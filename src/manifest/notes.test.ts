@@ -14,6 +14,14 @@ const local = (members: string, commit = 'quorum'): string =>
   `{ storage: local, commit: ${commit}, members: { n1: { host: h1, role: primary }, ${members} } }`;
 
 describe('the notes on a valid manifest', () => {
+  it('say that replicas refuse serializable transactions', () => {
+    const group = local(
+      'n2: { host: h2 }',
+      'async, settings: { default_transaction_isolation: SERIALIZABLE }',
+    );
+    expect(notes(group)).toContainEqual(expect.stringContaining('refuse every query'));
+  });
+
   it('are empty for three voters on three hosts, and for an ordinary group with shared storage', () => {
     expect(
       notes(

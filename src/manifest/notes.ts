@@ -12,7 +12,19 @@ export function notesOn(spec: ClusterSpec): string[] {
     ...quorumNotes(spec, group),
     ...memberNotes(group),
     ...volumeNotes(spec, group),
+    ...settingNotes(group),
   ]);
+}
+
+function settingNotes({ name, settings, members }: GroupSpec): string[] {
+  const hasReaders = Object.values(members).some(
+    ({ role }) => role === 'replica' || role === 'standby',
+  );
+  return hasReaders && settings['default_transaction_isolation']?.toLowerCase() === 'serializable'
+    ? [
+        `replicas of group ${name} refuse every query while default_transaction_isolation is serializable; set it for the roles that write instead`,
+      ]
+    : [];
 }
 
 function quorumNotes(spec: ClusterSpec, group: GroupSpec): string[] {

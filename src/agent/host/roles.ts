@@ -6,6 +6,7 @@ import type { MemberEnvironment, Orders } from '../../members/orders.ts';
 import type { Member } from '../../members/postgres/member.ts';
 import { DetachedRunner } from '../../members/postgres/detached-runner.ts';
 import type { Place } from '../../common/place.ts';
+import { takeBackLibraries } from '../../members/postgres/bad-libraries.ts';
 import { MemberRunner } from '../../members/postgres/runner.ts';
 import { LoggerRunner } from '../../members/logger/runner.ts';
 import type { WalPosition } from '../../model/record.ts';
@@ -62,6 +63,7 @@ const runPostgres: Run = ({ place, environment, orders, onReport, archived }) =>
   return {
     runner,
     upkeep: async () => {
+      await takeBackLibraries(runner.member);
       await releaseArchived(runner, archived());
       await views();
       await rehearse();

@@ -117,7 +117,7 @@ function refusalIn(error: unknown): Refusal | null {
       }
     : {
         message: error.message,
-        hint: "the server's log has the details; the agent tries only one database, whose own settings may be the cause (`\\drds` in psql)",
+        hint: "the server's log has the details; `pgorbit set NAME=` removes a setting of the server; the agent tries only the database postgres, whose own settings may be the cause (`\\drds` in psql)",
       };
 }
 
