@@ -199,6 +199,30 @@ describe.skipIf(obstacle !== null)(`full disks${obstacle ? ` (skipped: ${obstacl
   );
 
   test(
+    'the hint helps an old primary whose own files leave no room for its rewind',
+    async () => {
+      const before = await primary();
+      await run(before, 'pgorbit', 'pause');
+      await fill(before);
+      await onEach([before], 'mv filler pgorbit/shop/*/members/main/*/storage/data/pg_wal');
+      await crash(before);
+      await run(before, 'pgorbit', 'resume');
+      const toDelete = async () =>
+        /delete (\/\S+), and run/.exec(await run(before, 'pgorbit', 'status'))?.[1];
+      await expect.poll(toDelete, WAIT).toBeDefined();
+      const data = (await toDelete())!;
+      await expect(run(before, 'pgorbit', 'reinit', before)).rejects.toThrow('does not fit');
+      await run(before, 'pgorbit', 'stop', before);
+      await run(before, 'rm', '-r', data);
+      await run(before, 'pgorbit', 'start', before);
+      await expect.poll(async () => (await group()).state, WAIT).toBe('healthy');
+      folders.set(before, await folderOf(before));
+      await expectRecovery();
+    },
+    TEST_MS,
+  );
+
+  test(
     'a switchover on the full machine loses no asynchronous commit',
     async () => {
       await change('commit: quorum', 'commit: async\n    failover: manual');

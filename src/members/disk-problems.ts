@@ -81,4 +81,4 @@ function takenBy(space: DiskSpace, usage: DiskUsage, held: WalHolder | null): st
 const remedyFor = ({ slot }: WalHolder): string =>
   slot.startsWith('pgorbit_')
     ? `the WAL of ${slot} is freed when that member or the archive catches up`
-    : `if nobody needs the slot, run \`select pg_drop_replication_slot('${slot}')\``;
+    : `if nobody needs the slot, run \`select pg_drop_replication_slot('${slot}')\` on this member while it runs`;

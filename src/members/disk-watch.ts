@@ -14,7 +14,7 @@ const MB = 2 ** 20;
 const MEASURE_MS = { least: 5_000, inShortage: 15_000, most: 300_000 };
 const CHANGE = 0.1;
 /** Measuring takes at most this share of the time, however many files there are. */
-const MEASURE_SHARE = 0.005;
+const MEASURE_SHARE = { usual: 0.005, inShortage: 0.05 };
 
 export class DiskWatch {
   /** What the member's runner has last learned from its server. */
@@ -115,7 +115,8 @@ export class DiskWatch {
     } catch (error) {
       environment.log.debug({ err: error }, "could not measure the member's files");
     }
-    this.#measured.notBefore = at + Math.max(MEASURE_MS.least, (clock.now() - at) / MEASURE_SHARE);
+    const share = this.#shortage === null ? MEASURE_SHARE.usual : MEASURE_SHARE.inShortage;
+    this.#measured.notBefore = at + Math.max(MEASURE_MS.least, (clock.now() - at) / share);
     for (const { since } of this.#problems) this.#describe(since);
     if (this.#shortage !== this.#told && !signal.aborted) this.#tell();
   }

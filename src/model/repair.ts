@@ -23,6 +23,10 @@ export const leftToPerson = (member: string): ErrorReport => ({
   hint: `pgorbit reinit ${member}`,
 });
 
+/** The way out for a member whose own files fill its disk. */
+export const orStartAfresh = (member: string, dataDir = 'its data directory'): string =>
+  `or, if the primary works, run \`pgorbit stop ${member}\`, delete ${dataDir}, and run \`pgorbit start ${member}\``;
+
 const MB = 1024 * 1024;
 /** The room for the WAL of a copy, besides a tenth of its size. */
 const WAL_BYTES = 64 * MB;
@@ -41,6 +45,6 @@ export function noRoomForCopy(
   return {
     code: 'volume-full',
     message: `it needs a new copy, which waits for about ${Number((needed / MB).toPrecision(2))} MB of free space`,
-    hint: `free that much on its disk; or run \`pgorbit stop ${member}\`, delete its data directory, and start it again`,
+    hint: `free that much on its disk; ${orStartAfresh(member)}`,
   };
 }

@@ -124,7 +124,7 @@ export const walGone = (upstream: string, what: string): PgorbitError =>
     'wal-invalid',
     `${upstream} has already removed ${what}, which this member needs`,
     {
-      hint: 'the member is reinitialized automatically; if this recurs, keep more WAL: `pgorbit set max_slot_wal_keep_size=SIZE`',
+      hint: 'the member needs a new copy, which it gets automatically unless the group has `reinit: manual`; if this recurs, keep more WAL: `pgorbit set max_slot_wal_keep_size=SIZE`',
     },
   );
 

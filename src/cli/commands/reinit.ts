@@ -22,6 +22,6 @@ export function reinitArguments(command: Command): void {
       'the member to copy (default: its upstream, unless that is damaged)',
     )
     .formerly('from')
-    .option('--force', 'also if commits need its vote, and so wait until the copy is complete');
+    .option('--force', 'also if the copy may not fit, or commits need its vote and so wait for it');
   command.example('pgorbit reinit n2\npgorbit reinit n2 --source n3');
 }

@@ -32,6 +32,14 @@ function quorum(): Scene {
 const STOPPED = { ...down(true), reached: 'stop' } as const;
 
 describe('reinit', () => {
+  test('needs --force if the copy does not fit beside the old data', () => {
+    const disk = { freeBytes: 50e6, totalBytes: 1e9, full: false, dataBytes: 60e6 };
+    const scene = quorum().report('n1', { disk }).report('n2', { disk });
+    expect(() => scene.ask(reinit('n2'))).toThrow('does not fit');
+    scene.ask(reinit('n2', { force: true }));
+    expect(scene.member('n2').incarnation).toBe(2);
+  });
+
   test('a voter keeps its data until it has stopped and another voter has its WAL', () => {
     const scene = quorum();
     scene.ask(reinit('n2'));

@@ -16,6 +16,8 @@ import { acknowledgementsOf } from './quorum.ts';
 import { baseOf, upstreamOf, whyNoSource } from './source.ts';
 import { voterSets } from './witnesses.ts';
 import type { OperateRequest, Operation } from '../../model/record.ts';
+import { orStartAfresh } from '../../model/repair.ts';
+import { traitsOf } from '../../model/storage.ts';
 
 type Request = Extract<OperateRequest, { kind: 'reinit' }>;
 type Reinit = Extract<Operation, { kind: 'reclone' }>;
@@ -30,6 +32,7 @@ export function beginReinit(context: Context, request: Request, id: string): voi
   const { member: name, from } = request;
   refuseMember(context, name);
   refuseSource(context, request);
+  if (request.force !== true) refuseWithoutRoom(context, name);
   const waits = votes(context, name) && request.force !== true;
   if (waits && !othersHave(context, name, 0))
     throw new PgorbitError(
@@ -79,6 +82,20 @@ function refuseMember(context: Context, name: string): void {
     refuse(`the agent of ${member.host} does not report`, 'Start that agent first.');
   if (member.unheard !== undefined)
     refuse("its WAL has yet to be compared with the group's", 'Try again in a moment.');
+}
+
+/** The old data stay until the copy is complete, so a copy that can't fit would be stuck. */
+function refuseWithoutRoom(context: Context, name: string): void {
+  if (context.member(name).role === 'logger' || traitsOf(context.spec).onVolume) return;
+  const size = context.report(context.record.primary ?? '')?.disk?.dataBytes ?? 0;
+  const report = context.report(name);
+  // The space of an unfinished copy is freed first.
+  if (report?.state === 'attaching' || size <= (report?.disk?.freeBytes ?? Infinity)) return;
+  throw new PgorbitError(
+    'volume-full',
+    `cannot reinitialize ${name}: a copy of ${Math.ceil(size / 2 ** 20)} MB does not fit beside its old data`,
+    { hint: `Free space on its disk; ${orStartAfresh(name)}. --force tries anyway.` },
+  );
 }
 
 function refuseSource(context: Context, { member: name, from }: Request): void {

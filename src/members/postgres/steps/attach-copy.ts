@@ -6,6 +6,7 @@
  * counts.
  */
 import type { BaseBackupProgress } from '../../../engine/basebackup/basebackup.ts';
+import { hasCode, PgorbitError, toReport } from '../../../system/errors.ts';
 import type { Member } from '../member.ts';
 import { sourceAt } from '../source.ts';
 import { makeSlotOn, type AttachOrder, type AttachTimes } from './attach.ts';
@@ -59,11 +60,24 @@ export async function attachByCopy(
       },
       signal,
     )
+    .catch((error: unknown) => nameOldData(member, error))
     .finally(() => keeper?.close());
   await member.storage.releaseLeftWal();
   await member.configurator.becomeStandby();
   await member.folder.writeMarker(order.incarnation, order.term);
   return { checkpoint: durations.checkpoint, clone: durations.copy + durations.sync };
+}
+
+/** Throws the error. If the disk is full, its hint names the old data that take the space. */
+async function nameOldData({ storage, orders }: Member, error: unknown): Promise<never> {
+  // An automatic repair puts its old data back.
+  const mayHelp = hasCode(error, 'volume-full') && orders.record.automatic !== true;
+  const aside = mayHelp ? await storage.dispensable() : null;
+  if (aside === null) throw error;
+  throw new PgorbitError('volume-full', toReport(error).message, {
+    hint: `free space on its disk; or, if the primary works, delete its old data in ${aside}/data`,
+    cause: error,
+  });
 }
 
 const ADVANCE =

@@ -6,6 +6,7 @@ import { answerFrom } from '../../../engine/rewind/source.ts';
 import { isAway } from '../../../engine/sql.ts';
 import { errnoOf, PgorbitError, toReport } from '../../../system/errors.ts';
 import { displayName } from '../../../decide/group/goals.ts';
+import { orStartAfresh } from '../../../model/repair.ts';
 import type { Member } from '../member.ts';
 import { ownTablespaces } from '../tablespaces.ts';
 import { formatBytes } from '../../../common/units.ts';
@@ -118,6 +119,6 @@ async function requireRoom({ storage, place }: Member, growth: number): Promise<
   throw new PgorbitError(
     'volume-full',
     `${place.member} keeps its data, and waits for ${needed} of free space to be rewound`,
-    { hint: `free space on the disk of ${place.dir}` },
+    { hint: `free space on its disk; ${orStartAfresh(place.member, place.dataDir)}` },
   );
 }
