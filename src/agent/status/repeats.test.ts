@@ -56,3 +56,9 @@ test('events of other members, operations or terms are no repetitions, nor are r
   const rare = times(9, () => event('fails'));
   expect(written(rare, new Repeats(), 60_000)).toEqual(rare);
 });
+
+test('errors that differ in the name of a temporary file are counted together', () => {
+  expect(
+    written(times(9, (index) => event(`unlink '.history.d20baf46480${index}.tmp'`))),
+  ).toHaveLength(3);
+});

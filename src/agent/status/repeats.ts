@@ -27,11 +27,13 @@ interface Run {
   overtaken: boolean;
 }
 
-/** An error is the same if only numbers differ, such as a process ID or an LSN. */
+/** An error is the same if only numbers differ, such as a process ID, an LSN or a random name. */
 const keyOf = ({ group, member, level, kind, operation, message, by }: EventDraft): string =>
   JSON.stringify([
     [group, member, level, kind, operation, by],
-    level === 'error' ? message.replaceAll(/\b(?:[\dA-F]+\/[\dA-F]+|\d+)\b/g, '0') : message,
+    level === 'error'
+      ? message.replaceAll(/\b(?:[\dA-F]+\/[\dA-F]+|\d+|[\da-f]{8,})\b/g, '0')
+      : message,
   ]);
 
 export class Repeats {
