@@ -194,6 +194,10 @@ async function readGroup(
   );
   const primary =
     members.find((member) => member.role === 'primary' && member.pid !== null) ?? null;
+  // The manifest's primary must not look like a second one.
+  for (const member of members)
+    if (primary !== null && member.role === 'primary' && member.state === 'unknown')
+      member.role = 'replica';
   const alive = agents.filter((agent) => agent.pid !== null).length;
   const verb = file.remote.length === 0 ? 'run' : 'answer';
   const deciding =
