@@ -290,7 +290,14 @@ describe('the simulation finds a violation: without', () => {
     // Either rule alone is safe, because an agent that knows the newest record repeats the promise.
     [
       'durable promises and waiting for the newest orders, an old primary continues after a power failure',
-      { ...quorum, rules: { promiseDurable: false, current: false }, faults: ['depose'] },
+      {
+        ...quorum,
+        rules: { promiseDurable: false, current: false },
+        faults: ['depose'],
+        wishes: 'none',
+        // With a lease, its watchdog would suspend it.
+        spec: { withoutMajority: 'run' },
+      },
       LOST,
     ],
     [

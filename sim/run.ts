@@ -2,6 +2,7 @@
  * Simulates one group from one seed. For a while, faults and user requests are injected. Then they
  * end, and the group must recover completely.
  */
+import type { GroupSpec } from '../src/model/spec.ts';
 import { checkProgress } from './check/progress.ts';
 import { unsettled } from './check/settled.ts';
 import { checkCalm } from './check/calm.ts';
@@ -32,6 +33,8 @@ export interface RunOptions extends WorldOptions {
   wishes?: Wishes;
   /** The kind of group. By default, the seed chooses. */
   topology?: TopologyName;
+  /** Replaces these settings of the group that the seed has chosen. */
+  spec?: Partial<GroupSpec>;
 }
 
 export interface Outcome {
@@ -67,6 +70,7 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
   const { seed } = options;
   const random = new Prng(seed, 'run');
   const topology = drawTopology(seed, random, options.topology ?? null);
+  Object.assign(topology.spec, options.spec);
   const { storageHost } = topology;
   const tuner = new Prng(seed, 'tuner');
   const mayVary = options.wishes === undefined && options.faults === undefined;

@@ -23,6 +23,8 @@ export function discardsSoundData(
     const own = folderOf(name, incarnation)?.data;
     const source = folderOf(upstream, before.members[upstream]?.incarnation)?.data;
     if (own == null || source == null || !own.standbySignal) continue;
+    // It may have followed an upstream that somebody has promoted by hand.
+    if (upstream !== before.primary && !source.standbySignal) continue;
     const end = own.wal.length;
     if (end >= source.oldest && own.wal[end - 1] === source.wal[end - 1])
       return `${name} is reinitialized, although it can continue from ${upstream} at ${end}`;
