@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import {
   existsSync,
   readFileSync,
@@ -39,6 +40,8 @@ import { isNewPage, pageChecksum } from './page.ts';
 import { tableOf } from './visibility.ts';
 import { cleanUpIn, errorOf, errorWith } from '../../system/testing/fixtures.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
+import { differingFiles } from '../../engine/testing/data-files.ts';
+import { fullBuild, needingBuilds } from '../../engine/testing/full-builds.ts';
 
 const SETTINGS = {
   checkpoint_timeout: '1h',
@@ -260,6 +263,21 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
       // This verifies all page checksums, because a base backup fails on a wrong one.
       await takeBackup({ ...copy, source: { ...copy.source, port } });
     }
+  });
+
+  const peer = needingBuilds('combine into the files of pg_combinebackup', 18);
+  it.skipIf(peer.skip)(`${peer.name}`, async () => {
+    const parts = rounds.map(({ info }) => system.dataDir(info.label));
+    const theirs = join(scratch(cleanup), 'data');
+    execFileSync(join(fullBuild(18)!, 'pg_combinebackup'), ['-N', '-o', theirs, ...parts]);
+    const ours = await combined(system, rounds.at(-1)!.info);
+    // The manifests have the times of the files, and visibility.ts clears more bits.
+    const differing = differingFiles(ours, theirs, /^backup_manifest$/);
+    expect(differing.filter((path) => tableOf(path) === null)).toEqual([]);
+    for (const path of differing)
+      expect(setBeyond(readFileSync(join(ours, path)), readFileSync(join(theirs, path)))).toEqual(
+        [],
+      );
   });
 
   it('use the same page checksums as PostgreSQL', () => {

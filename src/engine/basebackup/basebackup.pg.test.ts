@@ -43,6 +43,8 @@ import { sleep } from '../../system/lifecycle.ts';
 import { ReplicationClient } from '../../wire/replication-client.ts';
 import { FolderTarget } from './folder-target.ts';
 import { query, scratch, startCopy as startStandby } from '../../backup/testing/server.ts';
+import { differingFiles } from '../testing/data-files.ts';
+import { fullBuild, needingBuilds } from '../testing/full-builds.ts';
 
 const PASSWORD = "it's secret";
 const VERIFY = '/usr/lib/postgresql/15/bin/pg_verifybackup';
@@ -181,6 +183,31 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     expect(missing).toBe('0');
     expect(await query(port, 'select count(*), sum(length(t)) from big')).toEqual([
       ['60000', '19200000'],
+    ]);
+  });
+
+  const peer = needingBuilds('gives the files of pg_basebackup', version);
+  it.skipIf(peer.skip)(`${peer.name}`, async () => {
+    // A first login sets hint bits in the catalogs, which the next checkpoint writes.
+    await server.value('vacuum freeze');
+    const ours = options(server.port);
+    await baseBackup(ours);
+    const theirs = join(scratch(cleanup), 'data');
+    const source = `host=127.0.0.1 port=${server.port} user=postgres`;
+    await command(join(fullBuild(version)!, 'pg_basebackup'), [
+      '-d',
+      source,
+      '-D',
+      theirs,
+      '-c',
+      'fast',
+      '-N',
+    ]);
+    // These name the checkpoint with which each backup begins.
+    expect(differingFiles(ours.dir, theirs, /^pg_wal\/.*[0-9A-F]{24}/)).toEqual([
+      'backup_label',
+      'backup_manifest',
+      'global/pg_control',
     ]);
   });
 

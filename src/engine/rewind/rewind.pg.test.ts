@@ -1,10 +1,21 @@
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { startLoad } from '../../wal/testing/load.ts';
 import { command, suiteVersions } from '../../wal/testing/postgres.ts';
-import { caughtUp, follow, makePair, promote, rewindTo, expectSame } from './testing/pair.ts';
+import {
+  caughtUp,
+  conninfo,
+  follow,
+  makePair,
+  promote,
+  rewindTo,
+  expectSame,
+} from './testing/pair.ts';
 import { work } from './testing/workload.ts';
 import { sleep } from '../../system/lifecycle.ts';
+import { differingFiles } from '../testing/data-files.ts';
+import { fullBuild, needingBuilds } from '../testing/full-builds.ts';
 
 describe.each(suiteVersions(15))('a rewound PostgreSQL %i', (version) => {
   it.each([
@@ -47,3 +58,38 @@ describe.each(suiteVersions(15))('a rewound PostgreSQL %i', (version) => {
     },
   );
 });
+
+for (const version of [15, 18]) {
+  const { name, skip } = needingBuilds(`gives the files of pg_rewind ${version}`, version);
+  it.skipIf(skip)(`${name}`, async () => {
+    const { old, next } = await makePair(version);
+    await work(old, 7, 25, { checkpoints: true });
+    await caughtUp(old, next);
+    await promote(next);
+    await work(old, 107, 25, { checkpoints: true });
+    await work(next, 207, 25, { checkpoints: true });
+    await old.stop();
+    const theirs = join(old.dir, 'theirs');
+    await command('cp', ['-a', old.data, theirs]);
+    // The source must write no page between the two rewinds.
+    next.configure({ bgwriter_lru_maxpages: 0 });
+    await next.stop();
+    await next.start();
+    await rewindTo(old, next);
+    const beside = /^(pg_wal\/.+|backup_label|global\/pg_control)$/;
+    expect(differingFiles(old.data, theirs, beside).length).toBeGreaterThan(20);
+    const options = ['-D', theirs, '--source-server', conninfo(next), '--no-sync'];
+    await command(join(fullBuild(version)!, 'pg_rewind'), options);
+    expect(differingFiles(old.data, theirs, beside)).toEqual([]);
+    // The source may have written a WAL record between the rewinds.
+    const controlOf = async (dir: string) =>
+      (await command(join(fullBuild(version)!, 'pg_controldata'), [dir])).replaceAll(
+        /(last modified|recovery ending location):.*/g,
+        '',
+      );
+    expect(await controlOf(old.data)).toBe(await controlOf(theirs));
+    const labelOf = (dir: string) =>
+      readFileSync(join(dir, 'backup_label'), 'utf8').replace(/START TIME.*/, '');
+    expect(labelOf(old.data)).toBe(labelOf(theirs));
+  });
+}
