@@ -108,12 +108,13 @@ describe.skipIf(missing)(`an upgraded datanode${missing ? ` (${missing})` : ''}`
 it('binds a proof to the start of its process, since a process ID returns', async () => {
   const shards = await TestShards.start(15);
   onTestFinished(() => shards.stop());
-  const client = await shards.connect();
+  const client = await shards.connect({ options: '-c log_statement=all' });
   await client.query('create table r (n float8) distribute by replication');
-  await client.query('begin; insert into r values (random())');
-  const { rows } = await client.query(`execute direct on (dn1) $$
-    select current_setting('pgorbit.proof') as proof, pid, extract(epoch from backend_start) as start, secret
-    from pg_stat_activity, pgxc_secret where pid = pg_backend_pid() $$`);
-  const { proof, pid, start, secret } = rows[0];
-  expect(proof).toBe(hash('sha256', `${pid}@${start} ${secret}`));
+  await client.query('insert into r values (random())');
+  const datanode = shards.servers.get('dn1')!;
+  const [, pid, proof] = /\[(\d+)\].*pgorbit.proof = '(\w+)'/.exec(datanode.log)!;
+  const signed =
+    await datanode.value(`select format('%s@%s %s', pid, extract(epoch from backend_start), secret)
+    from pg_stat_activity, pgxc_secret where pid = ${pid}`);
+  expect(proof).toBe(hash('sha256', signed));
 });
