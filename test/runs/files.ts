@@ -49,6 +49,27 @@ export const ALONE = ['earlier-releases', 'chaos', 'chaos-network'].map(
   (name) => `test/${name}.pg.test.ts`,
 );
 
+/**
+ * These are long by nature, and are steps of `npm run test:release`. A whole run of `test:long` leaves
+ * them out, but they take their turn in a run with `--minutes`. Each text is a part of their paths.
+ */
+export const BEFORE_RELEASE = {
+  chaos: ['test/chaos'],
+  generators: [
+    'test/differential.',
+    'test/histories.',
+    'restore-histories',
+    'undo-random',
+    'random-code',
+  ],
+  'earlier-releases': ['earlier-releases'],
+  guides: ['test/manual/'],
+  versions: ['version-tour'],
+};
+
+export const matches = (file: string, names: readonly string[]): boolean =>
+  names.some((name) => file.includes(name));
+
 /** All files with real servers, as paths below the project's folder. */
 export const serverFiles = (): string[] =>
   ['bench', 'chaos', 'sim', 'src', 'test']

@@ -5,7 +5,8 @@ import { defineConfig } from 'vitest/config';
 import { BaseSequencer, startVitest, type TestSpecification } from 'vitest/node';
 import { ROOT } from '../support/built.ts';
 import { readChange } from './change.ts';
-import { ALONE, longFiles, WITH_SERVERS } from './files.ts';
+import { readDurations, recordDurations, shardsOf, slowestFirst } from './durations.ts';
+import { ALONE, BEFORE_RELEASE, longFiles, matches, WITH_SERVERS } from './files.ts';
 import { inOrder, stagesOf, type Stages } from './order.ts';
 import { forgetVerdicts, readResults, recording, resultsFile } from './results.ts';
 import { chooseSeed } from './seed.ts';
@@ -15,7 +16,9 @@ interface Options {
   minutes?: number;
   jobs: number;
   since?: string;
+  shard?: { index: number; count: number };
   continue?: true;
+  record?: true;
   list?: true;
 }
 
@@ -25,6 +28,12 @@ const atLeast = (least: number, pattern: RegExp) => (text: string) => {
   if (pattern.test(text) && Number(text) >= least) return Number(text);
   throw new InvalidArgumentError(`Give a number, at least ${least}.`);
 };
+
+function parseShard(text: string): Options['shard'] {
+  const [index = 0, count = 0] = /^(\d+)\/(\d{1,3})$/.exec(text)?.slice(1).map(Number) ?? [];
+  if (index >= 1 && index <= count) return { index, count };
+  throw new InvalidArgumentError('Give I/N, such as 2/3, with I from 1 to N, and N below 1000.');
+}
 
 /** Runs the files in this order, and starts none after `deadline`. Returns those that were left. */
 async function run(
@@ -77,18 +86,30 @@ async function run(
   return [...left];
 }
 
-async function main(names: string[], options: Options, command: Command): Promise<void> {
-  const deadline = (options.minutes ?? Infinity) * 60_000;
+/** The files of this run, in their order. */
+async function choose(names: string[], options: Options, command: Command): Promise<string[]> {
   const all = longFiles();
   for (const name of names)
     if (!all.some((file) => file.includes(name)))
-      command.error(`error: no long test file has "${name}" in its path; --list shows them all`);
+      command.error(`error: no long test file has "${name}" in its path; --list shows them`);
+  const rotates = options.minutes !== undefined;
+  const wanted = all.filter((file) =>
+    names.length > 0
+      ? matches(file, names)
+      : rotates || !matches(file, Object.values(BEFORE_RELEASE).flat()),
+  );
+  const { index, count } = options.shard ?? { index: 1, count: 1 };
+  const own = shardsOf(wanted, readDurations(), count)[index - 1]!;
+  if (!rotates && options.since === undefined) return slowestFirst(own, readDurations());
   const change = await readChange(options.since);
   if (change === null) command.error(`error: git knows no commit "${options.since}"`);
+  return inOrder(all, change).filter((file) => own.includes(file));
+}
+
+async function main(names: string[], options: Options, command: Command): Promise<void> {
+  const deadline = (options.minutes ?? Infinity) * 60_000;
+  const chosen = await choose(names, options, command);
   const earlier = readResults(RESULTS);
-  const chosen = inOrder(all, change).filter(
-    (file) => names.length === 0 || names.some((name) => file.includes(name)),
-  );
   const stages = stagesOf(
     chosen.filter((file) => !(options.continue && earlier[file]?.passed)),
     ALONE,
@@ -96,10 +117,11 @@ async function main(names: string[], options: Options, command: Command): Promis
   const files = [...stages.first, ...stages.together, ...stages.last];
 
   if (options.list) {
+    const durations = readDurations();
     for (const file of files) {
-      const was = earlier[file];
+      const { seconds = durations[file], passed } = earlier[file] ?? {};
       console.log(
-        was ? `${file}  ${was.seconds} s${was.passed === false ? ', failed' : ''}` : file,
+        seconds === undefined ? file : `${file}  ${seconds} s${passed === false ? ', failed' : ''}`,
       );
     }
     return;
@@ -112,6 +134,7 @@ async function main(names: string[], options: Options, command: Command): Promis
 
   if (left.length > 0) console.log(`Left for lack of time (${left.length}): ${left.join(', ')}`);
   const results = readResults(RESULTS);
+  if (options.record) recordDurations(longFiles(), results);
   const failed = chosen.filter((file) => results[file]?.passed === false);
   const passed = chosen.filter((file) => results[file]?.passed).length;
   if (failed.length > 0) console.log(`Failed (${failed.length}): ${failed.join(', ')}`);
@@ -126,6 +149,8 @@ await new Command('npm run test:long --')
   .option('--continue', 'leave out the files that have passed since the last fresh start')
   .option('--since <commit>', 'begin with the files that concern the changes since this commit')
   .option('--jobs <n>', 'run this many files at once', atLeast(1, /^\d+$/), WITH_SERVERS.maxWorkers)
+  .option('--shard <i/n>', 'run only the I-th of N parts of equal duration', parseShard)
+  .option('--record', 'write the durations of the passed files to test/runs/durations.json')
   .option('--list', 'only print the files in their order, with their last durations')
   .action(main)
   .parseAsync();
