@@ -166,6 +166,7 @@ describe.skipIf(reason !== null)(
       const [, token] = /--join (\S+)/.exec(await must(h3, 'host', 'add', 'h1', 'db1.lab'))!;
       await must(h1, 'agent', '--join', token!);
       await must(h3, 'add', 'replica', '--host', 'h1');
+      expect(await must(h3, 'status', '--json')).not.toContain('overbooked');
       expect(await ask(h1, 'select sum(a) from t')).toBe('3');
     });
   },

@@ -42,7 +42,13 @@ export function inheritedKeys(
     member: { health_port: member.healthPort, tags: member.tags },
     group: {
       ...(router && {
-        router: { ...written('router'), hosts: undefined, ...Object.fromEntries(ports) },
+        router: {
+          ...written('router'),
+          hosts: undefined,
+          // The limit has to fit when the lost hosts have been replaced.
+          ...(router.isFitted === true && { connections: router.connections }),
+          ...Object.fromEntries(ports),
+        },
       }),
       ...(archive && { archive: { to: archive.to, flush: written('archive')['flush'] } }),
       ...(backup && {
