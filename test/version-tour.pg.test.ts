@@ -27,7 +27,10 @@ const ask = (sql: string, member?: string) => askMember(cluster, sql, member);
 step(
   `\`up\` creates a quorum group of PostgreSQL ${version} with a logger, a router and backups`,
   async () => {
-    cluster = await tour.open({ PGORBIT_CLUSTER: 'test' });
+    cluster = await tour.open({
+      PGORBIT_CLUSTER: 'test',
+      PATH: [bin ?? [], process.env['PATH']].flat().join(':'),
+    });
     const { firstPort, folder, home } = cluster;
     if (version === 19 && bin === null) await installPostgres19(home);
     await cluster.up(
