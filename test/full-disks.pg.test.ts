@@ -190,7 +190,7 @@ describe.skipIf(obstacle !== null)(`full disks${obstacle ? ` (skipped: ${obstacl
       await fill(before);
       await crash(before);
       await run(before, 'pgorbit', 'resume');
-      await expect.poll(events, WAIT).toContain(`${before} keeps its data, and waits for`);
+      await expect.poll(events, WAIT).toContain(`${before}: it keeps its data, and waits for`);
       await expectCommits();
       await free(before);
       await expectRecovery();

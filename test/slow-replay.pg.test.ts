@@ -1,5 +1,5 @@
 /** Replicas that are behind keep their data, and writes resume without waiting for a long replay. */
-import { rm } from 'node:fs/promises';
+import { rm, truncate } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { childrenOf, commandOf } from '../src/system/proc.ts';
@@ -94,8 +94,25 @@ describe.each(onVersion(18))('a quorum group with two replicas, PostgreSQL %i', 
     expect(await ask('select count(*) from t')).toBe('600002');
   });
 
+  test('a replica that accepts no session says so, and holds no election up', async () => {
+    const old = (await primary())!;
+    const [damaged, sound] = ['n1', 'n2', 'n3'].filter((name) => name !== old) as [string, string];
+    const data = await ask('show data_directory', damaged);
+    await cluster.must('stop', damaged);
+    await truncate(`${data}/global/pg_filenode.map`);
+    await cluster.call('POST /v1/member/start', { group: 'main', member: damaged });
+    await expect.poll(reason).toContain('accepts no session');
+    await cluster.killWithAgent(old);
+    await expect.poll(primary).toBe(sound);
+    await cluster.must('reinit', damaged, '--force');
+    await cluster.must('up');
+    expect(await ask('select count(*) from t', damaged)).toBe('600002');
+  });
+
   test('with `reinit: manual`, a member without data waits for a person', async () => {
     await cluster.up(manifest.replace('commit: quorum', 'commit: quorum\n    reinit: manual'));
+    if ((await primary()) === 'n3') await cluster.must('switchover');
+    await cluster.waitHealthy();
     const data = await ask('show data_directory', 'n3');
     await cluster.must('stop', 'n3');
     await rm(data!, { recursive: true });

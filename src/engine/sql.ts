@@ -89,6 +89,10 @@ export function whyUnanswered(error: unknown): ErrorReport | null {
   };
 }
 
+/** Whether the server ends sessions because it can't read its files (SQLSTATE classes XX and 58). */
+export const failsSessions = (error: unknown): error is DatabaseError =>
+  error instanceof DatabaseError && /^(XX|58)/.test(error.code ?? '') && error.severity !== 'ERROR';
+
 /** A connection to a server, for code that only runs statements on it. */
 export type Sql = Pick<SqlSession, 'query' | 'close'>;
 

@@ -80,5 +80,5 @@ function takenBy(space: DiskSpace, usage: DiskUsage, held: WalHolder | null): st
 
 const remedyFor = ({ slot }: WalHolder): string =>
   slot.startsWith('pgorbit_')
-    ? `the WAL of ${slot} is freed when that member or the archive catches up`
+    ? `the WAL of ${slot} is freed by this server's first checkpoint after that member or the archive has caught up`
     : `if nobody needs the slot, run \`select pg_drop_replication_slot('${slot}')\` on this member while it runs`;

@@ -47,7 +47,7 @@ const RULES: readonly [names: RegExp, locksOut: (value: string) => boolean, why:
 
 const refusal = (what: string, whom: string, why: string): PgorbitError =>
   new PgorbitError('setting-refused', `${what} would lock out ${whom}: ${why}`, {
-    hint: 'correct the value, or first install what it names on every host; `pgorbit set name=` removes a setting',
+    hint: 'correct the value, or install a library or file that it names on every host; `pgorbit set name=` removes a setting',
   });
 
 /** The settings with which the clients of a group log in, by who they are. */

@@ -75,7 +75,10 @@ export async function examine(member: Member): Promise<Examined> {
   const nothingLeft = absence === null && holding.kind === 'nothing' && found.process === 'none';
   const aside = goal.kind === 'remove' && !memory.removed && (await member.storage.hasAside());
   if (goal.kind === 'remove' && nothingLeft && !aside) memory.noteRemoval();
-  const facts = factsOf(member, found, { configured, aside, observation });
+  const facts = {
+    ...factsOf(member, found, { configured, aside, observation }),
+    damage: observer.damage,
+  };
   return absence === null ? facts : { ...facts, absence };
 }
 

@@ -40,6 +40,8 @@ export interface Facts {
   /** The term of the promotion that fenced this folder, or null. */
   fencedTerm: number | null;
   process: 'none' | 'starting' | 'ready' | 'stopping';
+  /** The error with which a server that counts as starting ends every session. */
+  damage?: string | null;
   inRecovery: boolean | null;
   /**
    * The value of `MemberRecord.restarts` that the server was last started for; 0 if it never was.
@@ -274,10 +276,15 @@ function follow({ facts, member, term }: StepInput): Step {
   // acknowledge WAL that it does not have.
   if (facts.process === 'none') return facts.astray ? waiting : { do: 'start', as: 'standby' };
   if (facts.process === 'stopping') return finishStop;
-  if (facts.process !== 'ready')
-    return data.standbySignal && facts.startedFor < member.restarts
-      ? { do: 'stop', mode: 'fast' }
-      : waiting;
+  if (facts.process !== 'ready') {
+    if (data.standbySignal && facts.startedFor < member.restarts)
+      return { do: 'stop', mode: 'fast' };
+    if (facts.damage == null) return waiting;
+    // It may still confirm commits, so its repair is left to a person.
+    const message = `it runs, but accepts no session: ${facts.damage}`;
+    const hint = `if its files are damaged, run \`pgorbit reinit ${member.name}\``;
+    return { do: 'nothing', reached: false, error: { code: 'postgres-failed', message, hint } };
+  }
   if (facts.inRecovery === false) return { do: 'stop', mode: 'fast', astray: true };
   if (facts.promotionAsked) return { do: 'stop', mode: 'immediate' };
   if (data.term !== term) return { do: 'mark-term' };
@@ -300,6 +307,9 @@ function promise({ facts, member, term }: StepInput, goal: Of<'promise'>): Step 
   // Outdated data have no vote, and may be of another major version than the configuration.
   if (facts.process !== 'none' && (facts.data?.incarnation ?? Infinity) < member.incarnation)
     return { do: 'stop', mode: 'fast' };
+  // It will never answer, but the WAL of a stopped server is read from its files.
+  if (facts.process === 'starting' && facts.damage != null && facts.promised?.term !== term)
+    return { do: 'stop', mode: 'immediate' };
   // A standby that is still starting may yet connect to its old upstream.
   if (facts.process === 'starting')
     return facts.data?.standbySignal ? waiting : { do: 'stop', mode: 'immediate' };

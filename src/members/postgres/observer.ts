@@ -3,7 +3,7 @@
  * changes neither the server nor its files.
  */
 import type { DataLook, DataDirectory } from '../../engine/data-directory.ts';
-import { whyUnanswered } from '../../engine/sql.ts';
+import { failsSessions, whyUnanswered } from '../../engine/sql.ts';
 import type { TimelineFork } from '../../model/record.ts';
 import { errnoOf, type ErrorReport } from '../../system/errors.ts';
 import { ActivityMeter } from './activity.ts';
@@ -46,6 +46,7 @@ export class Observer {
   #isRefused = false;
   #observation: Observation | null = null;
   #unanswered: ErrorReport | null = null;
+  #damage: string | null = null;
   #history: { timeline: number; begins: TimelineFork[] } | null = null;
 
   constructor(member: Parts) {
@@ -71,6 +72,11 @@ export class Observer {
   /** Why the running server does not answer the agent; null if it does, or is only starting. */
   get unanswered(): ErrorReport | null {
     return this.#unanswered;
+  }
+
+  /** The error with which the running server ends every session; null if it does not. */
+  get damage(): string | null {
+    return this.#damage;
   }
 
   /** Whether the server refuses connections because it has not finished its recovery. */
@@ -110,7 +116,7 @@ export class Observer {
       if (kind === 'primary' || kind === 'follow')
         await this.settings.look(member.sql(), environment.secrets.superuser, seen.loadedAt);
       await this.#reportCrash(true);
-      this.#unanswered = null;
+      this.#unanswered = this.#damage = null;
       this.#observation = seen;
       return { process: 'ready' };
     } catch (error) {
@@ -121,6 +127,7 @@ export class Observer {
       this.meter.interrupt();
       await this.#reportCrash(false);
       this.#unanswered = whyUnanswered(error);
+      this.#damage = failsSessions(error) ? error.message : null;
       this.#observation = null;
       return { process: server.postmaster === null ? 'none' : 'starting', error };
     }
@@ -172,6 +179,7 @@ export class Observer {
 
   /** Called when the server has exited. */
   forget(): void {
+    this.#damage = null;
     this.#isRefused = false;
     this.#observation = null;
     this.settings.forget();

@@ -118,7 +118,7 @@ async function requireRoom({ storage, place }: Member, growth: number): Promise<
   const needed = formatBytes(Math.ceil(growth / WAL_BYTES + 1) * WAL_BYTES);
   throw new PgorbitError(
     'volume-full',
-    `${place.member} keeps its data, and waits for ${needed} of free space to be rewound`,
+    `it keeps its data, and waits for ${needed} of free space to be rewound`,
     { hint: `free space on its disk; ${orStartAfresh(place.member, place.dataDir)}` },
   );
 }
