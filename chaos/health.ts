@@ -10,7 +10,7 @@
 
 export const PROBE_MS = 3_000;
 /**
- * The allowance for noticing an outage: PostgreSQL gives a silent follower up after 5 s
+ * The allowance for noticing an outage: an agent gives a silent follower up after 5 s
  * (members/postgres/silent-streams.ts), and an agent reports once a second.
  */
 export const NOTICE_MS = 6_000;

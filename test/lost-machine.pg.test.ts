@@ -107,6 +107,8 @@ groups:
   test('reports the commits that its rewind discards', async () => {
     await expect.poll(() => lab.machine('h1').cli('status', '--check')).toMatchObject({ code: 0 });
     const unblock = await lab.blockPort(lab.machine('h1'), 5433);
+    // The block drops only what n2 sends, so WAL could still reach it.
+    await ask('select pg_terminate_backend(pid, 60000) from pg_stat_replication');
     await ask(...Array<string>(3).fill('insert into cut default values'));
     await lab.machine('h1').powerCut();
     await unblock();
