@@ -1,6 +1,6 @@
 /** A primary whose agent is dead or hangs. With `commit: async`, only its watchdog stops its commits. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { launchAgent, stopAgent } from '../src/common/process/launch.ts';
+import { launchAgent, replaceAgent, runningAgent } from '../src/common/process/launch.ts';
 import { watchedIn } from '../src/engine/watchdog.ts';
 import { activityOf } from '../src/system/activity.ts';
 import { agentDir } from '../src/system/home.ts';
@@ -51,11 +51,11 @@ test('only the primary has a watchdog, which is replaced if it is killed or stop
   }
 });
 
-test('a restart of the agent suspends nothing', async () => {
+test('a planned replacement of the agent suspends nothing', async () => {
   const { host, pid } = await cluster.primary();
   const [former] = watchdogsOf(pid);
-  await stopAgent(agentDir(cluster.home, 'test', host));
-  await launch(host);
+  const agent = await runningAgent(agentDir(cluster.home, 'test', host));
+  await replaceAgent({ home: cluster.home, cluster: 'test', host }, agent!);
   await expect
     .poll(() => watchdogsOf(pid))
     .toSatisfy((now) => now.length === 1 && now[0] !== former);
