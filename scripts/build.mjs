@@ -4,6 +4,7 @@
 //
 // The output goes to a new directory, which replaces dist only after the build has succeeded. A
 // failed build therefore leaves dist unchanged, and a running agent never sees a partial build.
+import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import {
   copyFileSync,
@@ -18,7 +19,6 @@ import { fileURLToPath } from 'node:url';
 import { build } from 'esbuild';
 
 const PROGRAMS = {
-  cli: 'src/cli/main.ts',
   agent: 'src/agent/main.ts',
   tasks: 'src/members/task-process.ts',
   signer: 'src/common/identity/signer-thread.ts',
@@ -48,21 +48,27 @@ const at = (path) => fileURLToPath(new URL(`../${path}`, import.meta.url));
 const fresh = at(`dist.new-${process.pid}`);
 const old = at(`dist.old-${process.pid}`);
 
-/** Builds one program, and returns the paths of the files that went into it. */
-async function bundle([name, main]) {
+/**
+ * A process keeps its source in memory, with two bytes for each character if a single one needs
+ * them. esbuild escapes all but those in regular expressions.
+ */
+const toAscii = (source) =>
+  source.replaceAll(/[\u0080-\uffff]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
+
+/**
+ * Builds one program, and returns the paths of the files that went into it. It is a single file,
+ * because it continues to run when pgorbit is updated, and may be unable to read dist without root.
+ */
+async function bundle(name, entryPoints, options = {}) {
   const { metafile } = await build({
     absWorkingDir: at(''),
-    entryPoints: { main },
+    entryPoints,
     outdir: `${fresh}/${name}`,
     bundle: true,
     platform: 'node',
     target: 'node20.19',
     format: 'esm',
-    // The CLI loads only the command that it runs. The other programs are single files, because they
-    // continue to run when pgorbit is updated, and some may not read dist after giving up root.
-    splitting: name === 'cli',
-    // A process keeps its source in memory, with two bytes for each character if one comment of a
-    // package needs them. Names and lines remain for stack traces.
+    // Names and lines remain for stack traces.
     minifyWhitespace: true,
     legalComments: 'none',
     lineLimit: 160,
@@ -70,8 +76,26 @@ async function bundle([name, main]) {
     define: { __dirname: 'DIST' },
     banner: { js: PRELUDE },
     metafile: true,
+    ...options,
   });
+  for (const file of Object.keys(metafile.outputs))
+    writeFileSync(at(file), toAscii(readFileSync(at(file), 'utf8')));
   return Object.keys(metafile.inputs);
+}
+
+/** The command line is a function in a script, which src/cli/start/bundle.ts compiles and calls. */
+async function bundleCommandLine() {
+  await bundle('cli', ['src/cli/start/main.ts', 'src/cli/start/make-cache.ts'], { banner: {} });
+  const prelude = PRELUDE.replaceAll('import.meta', 'IMPORT_META');
+  const files = await bundle('cli', { bundle: 'src/cli/main.ts' }, {
+    format: 'cjs',
+    supported: { 'dynamic-import': false },
+    define: { __dirname: 'DIST', 'import.meta': 'IMPORT_META' },
+    banner: { js: `(function (module, IMPORT_META) { 'use strict';\n${prelude}` },
+    footer: { js: '})' },
+  });
+  execFileSync(process.execPath, [`${fresh}/cli/make-cache.js`], { stdio: 'inherit' });
+  return files;
 }
 
 /** Builds the console's page, and returns the paths of the files that went into it. */
@@ -105,7 +129,7 @@ function licenses(files) {
 function hashOfPrograms() {
   const hash = createHash('sha256');
   for (const name of Object.keys(PROGRAMS))
-    if (name !== 'cli') hash.update(readFileSync(`${fresh}/${name}/main.js`));
+    hash.update(readFileSync(`${fresh}/${name}/main.js`));
   for (const file of readdirSync(`${fresh}/${PAGE}`).sort())
     hash.update(readFileSync(`${fresh}/${PAGE}/${file}`));
   return hash
@@ -115,7 +139,7 @@ function hashOfPrograms() {
 }
 
 try {
-  const files = await Promise.all([...Object.entries(PROGRAMS).map(bundle), bundlePage()]);
+  const files = await Promise.all([bundleCommandLine(), ...Object.entries(PROGRAMS).map(([name, main]) => bundle(name, { main })), bundlePage()]);
   writeFileSync(`${fresh}/THIRD-PARTY-LICENSES`, licenses(files.flat()).join('\n'));
   const wasm = new URL('libpg-query.wasm', import.meta.resolve('libpg-query'));
   copyFileSync(wasm, `${fresh}/libpg-query.wasm`);

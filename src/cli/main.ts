@@ -2,34 +2,41 @@
  * The entry point of the program `pgorbit`. Handles signals, standard streams and the exit code.
  */
 import { Interrupted } from '../common/control.ts';
+import { COMMANDS } from './commands/index.ts';
 import { INTERRUPTED, runCommandLine } from './program.ts';
 import { guardSearchPaths } from '../system/paths/search-path.ts';
 import { useOwnUmask } from '../system/umask.ts';
 
-guardSearchPaths(process.env);
-useOwnUmask();
-
-const interrupt = new AbortController();
-for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-  process.on(signal, () => {
-    // A second signal terminates the process at once.
-    if (interrupt.signal.aborted) process.exit(INTERRUPTED);
-    interrupt.abort(new Interrupted());
-  });
+export async function loadCommands(): Promise<void> {
+  for (const { load } of COMMANDS) await load();
 }
-// The reading end of the pipe was closed, as in `pgorbit events | head`.
-process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-  if (error.code === 'EPIPE') process.exit(0);
-  throw error;
-});
 
-const code = await runCommandLine(process.argv.slice(2), {
-  env: process.env,
-  cwd: process.cwd(),
-  stdin: process.stdin,
-  stdout: process.stdout,
-  stderr: process.stderr,
-  signal: interrupt.signal,
-});
-// Exit as soon as the output is written, without waiting for connections that are still closing.
-process.stdout.write('', () => process.exit(code));
+export async function main(): Promise<void> {
+  guardSearchPaths(process.env);
+  useOwnUmask();
+
+  const interrupt = new AbortController();
+  for (const signal of ['SIGINT', 'SIGTERM'] as const) {
+    process.on(signal, () => {
+      // A second signal terminates the process at once.
+      if (interrupt.signal.aborted) process.exit(INTERRUPTED);
+      interrupt.abort(new Interrupted());
+    });
+  }
+  // The reading end of the pipe was closed, as in `pgorbit events | head`.
+  process.stdout.on('error', (error: NodeJS.ErrnoException) => {
+    if (error.code === 'EPIPE') process.exit(0);
+    throw error;
+  });
+
+  const code = await runCommandLine(process.argv.slice(2), {
+    env: process.env,
+    cwd: process.cwd(),
+    stdin: process.stdin,
+    stdout: process.stdout,
+    stderr: process.stderr,
+    signal: interrupt.signal,
+  });
+  // Exit as soon as the output is written, without waiting for connections that are still closing.
+  process.stdout.write('', () => process.exit(code));
+}
