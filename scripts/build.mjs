@@ -53,7 +53,10 @@ const old = at(`dist.old-${process.pid}`);
  * them. esbuild escapes all but those in regular expressions.
  */
 const toAscii = (source) =>
-  source.replaceAll(/[\u0080-\uffff]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
+  source.replaceAll(
+    /[\u0080-\uffff]/g,
+    (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  );
 
 /**
  * Builds one program, and returns the paths of the files that went into it. It is a single file,
@@ -87,13 +90,17 @@ async function bundle(name, entryPoints, options = {}) {
 async function bundleCommandLine() {
   await bundle('cli', ['src/cli/start/main.ts', 'src/cli/start/make-cache.ts'], { banner: {} });
   const prelude = PRELUDE.replaceAll('import.meta', 'IMPORT_META');
-  const files = await bundle('cli', { bundle: 'src/cli/main.ts' }, {
-    format: 'cjs',
-    supported: { 'dynamic-import': false },
-    define: { __dirname: 'DIST', 'import.meta': 'IMPORT_META' },
-    banner: { js: `(function (module, IMPORT_META) { 'use strict';\n${prelude}` },
-    footer: { js: '})' },
-  });
+  const files = await bundle(
+    'cli',
+    { bundle: 'src/cli/main.ts' },
+    {
+      format: 'cjs',
+      supported: { 'dynamic-import': false },
+      define: { __dirname: 'DIST', 'import.meta': 'IMPORT_META' },
+      banner: { js: `(function (module, IMPORT_META) { 'use strict';\n${prelude}` },
+      footer: { js: '})' },
+    },
+  );
   execFileSync(process.execPath, [`${fresh}/cli/make-cache.js`], { stdio: 'inherit' });
   return files;
 }
@@ -128,8 +135,7 @@ function licenses(files) {
 /** The hash of the programs, by which `pgorbit up` recognizes agents of another build. */
 function hashOfPrograms() {
   const hash = createHash('sha256');
-  for (const name of Object.keys(PROGRAMS))
-    hash.update(readFileSync(`${fresh}/${name}/main.js`));
+  for (const name of Object.keys(PROGRAMS)) hash.update(readFileSync(`${fresh}/${name}/main.js`));
   for (const file of readdirSync(`${fresh}/${PAGE}`).sort())
     hash.update(readFileSync(`${fresh}/${PAGE}/${file}`));
   return hash
@@ -139,7 +145,11 @@ function hashOfPrograms() {
 }
 
 try {
-  const files = await Promise.all([bundleCommandLine(), ...Object.entries(PROGRAMS).map(([name, main]) => bundle(name, { main })), bundlePage()]);
+  const files = await Promise.all([
+    bundleCommandLine(),
+    ...Object.entries(PROGRAMS).map(([name, main]) => bundle(name, { main })),
+    bundlePage(),
+  ]);
   writeFileSync(`${fresh}/THIRD-PARTY-LICENSES`, licenses(files.flat()).join('\n'));
   const wasm = new URL('libpg-query.wasm', import.meta.resolve('libpg-query'));
   copyFileSync(wasm, `${fresh}/libpg-query.wasm`);
