@@ -21,7 +21,8 @@ import {
 } from '../../src/system/proc.ts';
 import { adminDir, agentDir } from '../../src/system/home.ts';
 import { sleep } from '../../src/system/lifecycle.ts';
-import type { OrbitEvent } from '../../src/system/event.ts';
+import { EVENTS_AT_ONCE, type OrbitEvent } from '../../src/system/event.ts';
+import { mergeEvents } from '../../src/control/observe/events.ts';
 import { BIN, ensureBuilt } from './built.ts';
 import { cleanUpWith } from './cleanup.ts';
 import { clearLeftovers, findLeftovers, type Leftovers } from './leftovers.ts';
@@ -333,8 +334,23 @@ export class TestCluster {
   }
 
   /** The events of all agents, in chronological order. */
-  events(): Promise<OrbitEvent[]> {
-    return this.must<OrbitEvent[]>('events');
+  async events(): Promise<OrbitEvent[]> {
+    // Tests poll, and the command costs far more. It deals with absent agents and long lists.
+    const lists = await this.#eventsByHost().catch(() => null);
+    return lists?.every(({ length }) => length < EVENTS_AT_ONCE)
+      ? mergeEvents(lists)
+      : this.must<OrbitEvent[]>('events');
+  }
+
+  async #eventsByHost(): Promise<OrbitEvent[][]> {
+    const signal = AbortSignal.timeout(1_000);
+    const { agents } = await this.call('GET /v1/status', {}, undefined, signal);
+    const answers = await Promise.all(
+      agents.map(({ host }) =>
+        this.call('GET /v1/events', { after: '0', waitMs: '0' }, host, signal),
+      ),
+    );
+    return answers.map(({ events }) => events);
   }
 
   /** The state of the members and the last events, for an error message. */

@@ -122,7 +122,7 @@ export class Writer {
         queryMs: this.#options.answerMs ?? 3000,
       });
       if (client === null) {
-        await sleep(RETRY_MS, signal);
+        await sleep(Math.max(RETRY_MS, this.#options.pauseMs ?? 0), signal);
         continue;
       }
       try {

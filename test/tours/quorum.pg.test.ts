@@ -165,7 +165,8 @@ step(
 );
 
 step("`events` tells of both, and `wal ls` and `wal verify` read the logger's WAL", async () => {
-  const promotions = (await cluster.events()).filter(({ kind }) => kind === 'promoted');
+  const events = await cluster.must<{ kind: string; member?: string }[]>('events');
+  const promotions = events.filter(({ kind }) => kind === 'promoted');
   expect(new Set(promotions.map(({ member }) => member))).toEqual(new Set(['n1', 'n2']));
   const { timeline } = await cluster.primary();
   await expect.poll(() => cluster.member('n3'), WAIT).toMatchObject({ timeline });
