@@ -1,44 +1,18 @@
-/** Clusters that take, prune and test their backups by themselves. */
+/** A cluster that takes and prunes its backups by itself. */
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { leaseFile } from '../src/backup/lock.ts';
-import { createKey } from '../src/backup/pack/key.ts';
-import type { PlainBackup } from '../src/jobs/stored.ts';
-import type { GroupStatus } from '../src/model/api.ts';
-import type { BackupStatus } from '../src/model/backups.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
-import { quorumManifest, shardedManifest } from './support/manifest.ts';
-
-const PERIOD_MS = 5_000;
-const OFTEN = 'every 5s';
-const RARELY = '"0 0 29 2 *"';
-
-/** Waits until the first group and its backups satisfy `check`. */
-async function until(
-  cluster: TestCluster,
-  check: (backups: BackupStatus, group: GroupStatus) => boolean,
-): Promise<GroupStatus & { backups: BackupStatus }> {
-  let group: GroupStatus | undefined;
-  const look = async (): Promise<unknown> => {
-    group = (await cluster.call('GET /v1/status', {}).catch(() => null))?.groups[0] ?? group;
-    return (group?.backups !== undefined && check(group.backups, group)) || JSON.stringify(group);
-  };
-  await expect.poll(look, { timeout: 120_000, interval: 100 }).toBe(true);
-  return { ...group!, backups: group!.backups! };
-}
+import { quorumManifest } from './support/manifest.ts';
+import { kinds, listed, OFTEN, PERIOD_MS, RARELY, until } from './support/schedules.ts';
 
 /** Waits for a backup that begins after now. */
 function another(cluster: TestCluster): ReturnType<typeof until> {
   const now = new Date().toISOString().replaceAll(/[-:]|\.\d+/g, '');
   return until(cluster, ({ last }) => last !== null && last.label.slice(0, 16) > now);
 }
-
-const listed = async (cluster: TestCluster): Promise<PlainBackup[]> =>
-  (await cluster.must<{ backups: PlainBackup[] }>('backup', 'ls')).backups;
-const kinds = async (cluster: TestCluster): Promise<string[]> =>
-  (await cluster.events()).map(({ kind }) => kind);
 
 describe('a quorum group with a schedule', () => {
   let cluster: TestCluster;
@@ -178,44 +152,4 @@ describe('a quorum group with a schedule', () => {
     );
     expect(await kinds(cluster)).toContain('backup-overdue');
   });
-
-  test('is degraded while its last test restore has failed', async () => {
-    const verify = (sql: string): Promise<unknown> =>
-      up(`full: ${RARELY}, verify: { schedule: ${OFTEN}, sql: '${sql}' }`);
-    await askMember(cluster, 'create table t as select 1 as n');
-    await verify('select count(*) > 1 from t');
-    await until(cluster, (_, { reason }) =>
-      reason.includes('the last test restore has failed: select'),
-    );
-    await verify('select count(*) = 1 from t');
-    await until(
-      cluster,
-      (backups, { state }) => backups.test?.failure === null && state === 'healthy',
-    );
-    expect(await kinds(cluster)).toEqual(
-      expect.arrayContaining(['backup-test-failed', 'backup-tested']),
-    );
-  });
-});
-
-test('a sharded cluster takes, prunes and tests encrypted backups of all its groups', async () => {
-  const cluster = await TestCluster.open();
-  onTestFinished(() => cluster.destroy());
-  const key = join(cluster.folder, 'key');
-  await createKey(key);
-  const up = (backup: string): Promise<unknown> =>
-    cluster.up(
-      shardedManifest({ version: 18, firstPort: cluster.firstPort }).replace(
-        '    sharding:',
-        `    backup: { to: ${cluster.folder}/backups, compression: zstd, key_file: ${key}, ${backup} }\n    sharding:`,
-      ),
-    );
-  await up(`full: ${RARELY}, incremental: ${OFTEN}`);
-  await until(cluster, ({ last }) => last?.kind === 'incremental');
-  await up(`full: ${OFTEN}`);
-  await until(cluster, ({ last }) => last?.kind === 'full');
-  await up(`full: ${RARELY}, keep: { monthly: 1 }, verify: ${OFTEN}`);
-  const { backups } = await until(cluster, ({ test: tested }) => tested !== null);
-  expect(backups).toMatchObject({ test: { failure: null }, errors: [] });
-  expect((await listed(cluster)).map(({ group }) => group).sort()).toEqual(['dn1', 'dn2', 'gtm']);
 });
