@@ -1,84 +1,23 @@
-/** `pgorbit undo` and `--before` on one cluster: refusals, interruptions, and other repositories. */
-import { existsSync } from 'node:fs';
-import { mkdir, readdir, readFile, rename, symlink, writeFile } from 'node:fs/promises';
+/** `pgorbit undo` and `--before` on one cluster: refusals, databases, and other repositories. */
+import { mkdir, readdir, rename, symlink, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { openScratch } from '../src/backup/copy/scratch.ts';
 import { enginesOf, SEARCHED } from '../src/engine/find.ts';
 import { fullBuild } from '../src/engine/testing/full-builds.ts';
-import type { Mistake, MistakeList, Undone } from '../src/model/mistake.ts';
 import { postgresAccount } from '../src/system/account.ts';
-import { ownerOf } from '../src/system/process-lock.ts';
-import { identify, isAlive } from '../src/system/proc.ts';
-import { askMember, targetsIn } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
-import { connectToWriter, drop, targetsOf } from './support/connect.ts';
+import { targetsOf } from './support/connect.ts';
 import { queryAt } from './support/old-servers.ts';
-import type { Running } from './support/program.ts';
+import { ask, cluster, dropped, ending, listed, make, undo, upPair } from './support/mistakes.ts';
 
 const FULL = fullBuild(18);
 
-let cluster: TestCluster;
 let repo: string;
-/** A DROP TABLE that stays until the last test. */
-let lost: Mistake;
-
-const ask = (sql: string) => askMember(cluster, sql);
-const scratch = (): string => join(cluster.home, '.undo');
-const listed = async (...args: string[]): Promise<Mistake[]> =>
-  (await cluster.must<MistakeList>('undo', 'ls', ...args)).mistakes;
-const undo = ({ id }: Mistake, ...args: string[]) =>
-  cluster.must<Undone>('undo', id, '--yes', ...args);
-const ending = (code: number, said: string | RegExp) => ({
-  code,
-  stderr: expect.stringMatching(said),
-});
-
-/** Runs each statement in its own transaction, and returns the newest mistake. */
-async function make(...statements: string[]): Promise<Mistake> {
-  for (const sql of statements) await ask(sql);
-  return (await listed('--rows', '1'))[0]!;
-}
-
-const dropped = (name: string) => make(`create table ${name} as select 7 n`, `drop table ${name}`);
-
-/** Interrupts an undo that waits for a lock on the primary, and expects that nothing is left of it. */
-async function interrupted(how: (command: Running) => Promise<unknown>): Promise<unknown> {
-  const rival = (await connectToWriter(await targetsIn(cluster)))!;
-  onTestFinished(() => drop(rival));
-  await rival.query('begin; create table lost ()');
-  const command = cluster.start(['undo', lost.id, '--yes']);
-  await expect.poll(() => ask('select count(*) from pg_locks where not granted')).toBe('1');
-  const pid = await readFile(join(scratch(), 'copy/data/postmaster.pid'), 'utf8');
-  const server = identify(Number.parseInt(pid))!;
-  await how(command);
-  const ended = await command.ended;
-  await expect.poll(() => existsSync(scratch())).toBe(false);
-  expect(isAlive(server)).toBe(false);
-  return ended;
-}
-
-async function expectUnchanged(): Promise<void> {
-  await cluster.waitHealthy();
-  expect(await ask("select to_regclass('lost')")).toBeNull();
-}
-
-const killJob = async () => process.kill(ownerOf(scratch(), 'owner.json')!.pid, 'SIGKILL');
 
 beforeAll(async () => {
-  cluster = await TestCluster.open({ env: { PGORBIT_CLUSTER: 'test' } });
+  await upPair();
   repo = join(cluster.folder, 'backups');
-  await cluster.up(`cluster: test
-engine: { version: 18 }
-hosts: { h1: { address: 127.0.0.1, port: ${cluster.firstPort} } }
-groups:
-  main:
-    storage: local
-    settings: { max_prepared_transactions: 2 }
-    members:
-      n1: { role: primary, port: ${cluster.firstPort + 20} }
-      n2: { role: replica, port: ${cluster.firstPort + 21} }
-`);
 });
 
 afterAll(() => cluster.destroy());
@@ -123,7 +62,7 @@ test('nothing begins without consent, a backup that is old enough, or the WAL', 
   await ask('select pg_switch_wal()');
   await ask('create table filler ()');
   const segment = (await ask('select pg_walfile_name(pg_switch_wal())'))!;
-  lost = await dropped('lost');
+  const lost = await dropped('lost');
   expect(await cluster.cli('undo', lost.id)).toMatchObject(ending(3, /public\.lost[^]*--yes/));
   expect(await cluster.cli('undo', lost.id, '--table', 'x')).toMatchObject(
     ending(2, 'public.lost'),
@@ -187,46 +126,6 @@ test("after a replica's backup, in the same segment: what else a migration has d
   ]);
 });
 
-test('Ctrl-C leaves nothing', async () => {
-  expect(await interrupted((command) => command.stop('SIGINT'))).toMatchObject({ code: 130 });
-  await expectUnchanged();
-});
-
-test('a cancel leaves nothing, and the events say who began the undo', async () => {
-  const running = async () =>
-    (await cluster.status()).operations?.find(({ kind }) => kind === 'undo');
-  const ended = await interrupted(async () => {
-    await expect.poll(running).toMatchObject({ subject: lost.id });
-    await cluster.must('operations', (await running())!.id, '--cancel');
-  });
-  expect(ended).toMatchObject(ending(1, 'nothing was changed: canceled by'));
-  await expectUnchanged();
-  await expect
-    .poll(async () => (await cluster.cli('events')).stdout)
-    .toMatch(/an undo has failed .*begun by \S+@/);
-});
-
-test('a killed job leaves nothing', async () => {
-  expect(await interrupted(killJob)).toMatchObject(ending(1, 'not known whether'));
-  await expectUnchanged();
-});
-
-test('a killed agent leaves nothing, and the list needs no agent', async () => {
-  const ended = await interrupted(async () => {
-    await cluster.killAgentAndWatchdogs('h1');
-    expect(await listed('--table', 'lost')).toEqual([lost]);
-    await cluster.must('up');
-  });
-  expect(ended).toMatchObject(ending(1, 'not known whether'));
-  await expectUnchanged();
-});
-
-test('a change of the primary changes nothing, and says so', async () => {
-  const ended = await interrupted(() => cluster.must('switchover', 'n2'));
-  expect(ended).toMatchObject(ending(1, 'nothing was changed: the primary'));
-  await expectUnchanged();
-});
-
 test.skipIf(FULL === null)(
   `a declared database returns with the pg_dump of another build${FULL === null ? ' (skipped: no full build of 18)' : ''}`,
   async () => {
@@ -267,7 +166,7 @@ test.skipIf(FULL === null)(
       .poll(() => ask("select count(*) from pg_stat_activity where wait_event = 'PgSleep'"))
       .toBe('1');
     expect(await unfinished()).toBe('1');
-    await cluster.must('switchover', 'n1');
+    await cluster.must('switchover', 'n2');
     expect(await command.ended).toMatchObject(ending(1, 'nothing was changed: the primary'));
     await expect.poll(unfinished).toBe('0');
     await cluster.waitHealthy();
@@ -320,12 +219,4 @@ test('--before rolls a prepared mistake back, which can then no longer be undone
   expect(await ask('select count(*) from pg_prepared_xacts')).toBe('0');
   expect(await ask('table twice')).toBe('7');
   expect(await cluster.cli('undo', id, '--yes')).toMatchObject(ending(3, 'abandoned'));
-});
-
-test('`destroy` leaves no copy', async () => {
-  const ended = await interrupted(async () => {
-    await cluster.must('destroy', '--yes');
-    expect(existsSync(scratch())).toBe(false);
-  });
-  expect(ended).toMatchObject({ code: 1 });
 });
