@@ -1,6 +1,5 @@
 /** Branches: where their data come from, what they can't reach, and that they leave nothing. */
-import { existsSync } from 'node:fs';
-import { chown, mkdir, readdir, rm } from 'node:fs/promises';
+import { chown, mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { BranchStatus } from '../src/model/branch.ts';
@@ -9,41 +8,21 @@ import { identify } from '../src/system/proc.ts';
 import { ALL_NOTE, EVERYTHING } from './support/versions.ts';
 import { readSpace } from '../src/volume/space.ts';
 import { askMember } from './support/ask.ts';
-import { TestCluster } from './support/cluster.ts';
-import { connectTo, drop, targetsOf, type Target } from './support/connect.ts';
+import { targetsOf, type Target } from './support/connect.ts';
 import { describeLeftovers } from './support/leftovers.ts';
-import { sharedManifest } from './support/manifest.ts';
 import { mustRun } from './support/program.ts';
-import { whyNoImages } from './support/volume.ts';
+import {
+  ask,
+  begin,
+  branches,
+  cluster,
+  create,
+  noImages,
+  states,
+  targetOf,
+  WAIT,
+} from './support/branches.ts';
 
-const WAIT = { timeout: 90_000, interval: 100 };
-const noImages = await whyNoImages();
-
-let cluster: TestCluster;
-
-/** The first value of the last statement. */
-async function ask(target: Target, sql: string): Promise<unknown> {
-  const client = await connectTo(target, { connectMs: 20_000 });
-  try {
-    const answer = await client.query<unknown[]>({ text: sql, rowMode: 'array' });
-    return [answer].flat().at(-1)?.rows[0]?.[0];
-  } finally {
-    drop(client);
-  }
-}
-
-const create = async (...args: string[]): Promise<BranchStatus> =>
-  (await cluster.must<{ branch: BranchStatus }>('branch', 'create', ...args)).branch;
-const uriOf = async (...args: string[]): Promise<string> =>
-  (await cluster.must<{ uri: string }>('branch', 'uri', ...args)).uri;
-const targetOf = async (...args: string[]): Promise<Target> => targetsOf(await uriOf(...args))[0]!;
-const branches = async (): Promise<BranchStatus[]> =>
-  (await cluster.call('GET /v1/branches', {})).branches;
-const states = (): Promise<string[] | null> =>
-  branches().then(
-    (all) => all.map(({ state }) => state),
-    () => null,
-  );
 /** The folders of branches in the home and on the volume. */
 const folders = async (): Promise<string> =>
   (
@@ -56,26 +35,6 @@ const folders = async (): Promise<string> =>
       '-ignore_readdir_race',
     ])
   ).stdout;
-
-async function begin(version: number, driver: string | null, group: string): Promise<void> {
-  cluster = await TestCluster.open();
-  const port = cluster.firstPort;
-  await cluster.up(`
-cluster: test
-engine: { kind: postgres, version: ${version} }
-hosts: { h1: { address: 127.0.0.1, port: ${port} }, h2: { address: 127.0.0.1, port: ${port + 1} } }
-${driver === null ? '' : `volumes: { main: { path: ${cluster.volume}, driver: ${driver}, size: 1GB } }`}
-groups:
-  main:
-    ${driver === null ? 'storage: local' : 'storage: shared\n    volume: main'}
-    commit: async
-    ${group.replaceAll('FOLDER', cluster.folder)}
-    members:
-      n1: { host: h1, role: primary, port: ${port + 20} }
-      n2: { host: h2, role: replica, port: ${port + 21} }
-`);
-  await askMember(cluster, 'create table orders as select generate_series(1, 100) as id');
-}
 
 describe.skipIf(noImages !== null)('a branch on btrfs (needs root and disk images)', () => {
   let source: Target;
@@ -295,81 +254,6 @@ describe.skipIf(!EVERYTHING || noImages !== null)(
         code: 2,
       });
       expect(await cluster.must('destroy', '--yes')).toMatchObject({ kept: [] });
-    });
-  },
-);
-
-describe('a branch without a volume', () => {
-  beforeAll(() =>
-    begin(15, null, 'archive: FOLDER/backups\n    settings: { shared_buffers: 16MB }'),
-  );
-  afterAll(() => cluster?.destroy());
-
-  test('is a base backup until there is a backup, and has the last commit', async () => {
-    expect((await create('early')).data).toMatchObject({ how: 'copy', source: 'n1' });
-    await cluster.must('backup');
-    await askMember(cluster, 'insert into orders values (101)');
-    expect((await create('late')).data?.how).toBe('backup');
-    await askMember(cluster, 'drop table orders');
-    // The commands of docs/guide/branches.md.
-    await mustRun('sh', [
-      '-c',
-      'PATH=/usr/lib/postgresql/15/bin:$PATH; pg_dump -t orders "$0" | psql -1 -v ON_ERROR_STOP=1 "$1"',
-      await uriOf('late'),
-      await cluster.uri(),
-    ]);
-    expect(await askMember(cluster, 'select count(*) from orders')).toBe('101');
-    for (const name of ['early', 'late']) await cluster.must('branch', 'rm', name);
-  });
-
-  test('has failed and has no data after its agent was killed while restoring it', async () => {
-    const { branch } = await cluster.call('POST /v1/branch/create', { name: 'cut', at: 'latest' });
-    const storage = join(
-      cluster.home,
-      'test',
-      branch!.host,
-      'members',
-      'main',
-      'cut.branch',
-      'storage',
-    );
-    await expect.poll(() => existsSync(join(storage, 'data')), { ...WAIT, interval: 2 }).toBe(true);
-    await cluster.killAgent(branch!.host);
-    await cluster.must('up');
-    await expect.poll(states, WAIT).toEqual(['failed']);
-    expect((await readdir(join(storage, '..'))).filter((name) => !name.endsWith('.log'))).toEqual([
-      'branch.json',
-    ]);
-    expect((await cluster.leftovers()).postmasters).toHaveLength(2);
-    await cluster.must('branch', 'reset', 'cut');
-    expect(await ask(await targetOf('cut'), 'select count(*) from orders')).toBe('101');
-  });
-});
-
-describe.skipIf(noImages !== null)(
-  'a branch of a network volume (needs root and disk images)',
-  () => {
-    afterAll(() => cluster?.destroy());
-
-    test('is a base backup', async () => {
-      cluster = await TestCluster.open();
-      const { volume, firstPort } = cluster;
-      const settings = { shared_buffers: '16MB' };
-      await cluster.up(
-        sharedManifest({
-          volume,
-          firstPort,
-          settings,
-          version: 15,
-          size: '1GB',
-          storedOn: 'h2',
-          hosts: 2,
-          replicas: 0,
-        }),
-      );
-      await askMember(cluster, 'create table t as select 7 as a');
-      expect(await create('try')).toMatchObject({ host: 'h1', data: { how: 'copy' } });
-      expect(await ask(await targetOf('try'), 'table t')).toBe(7);
     });
   },
 );
