@@ -17,6 +17,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { StatusDocument } from '../src/model/api.ts';
 import { sleep } from '../src/system/lifecycle.ts';
+import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { sharedManifest } from './support/manifest.ts';
 import { mustRun, type Running } from './support/program.ts';
@@ -43,6 +44,7 @@ describe.each(onVersion(18))(`backups of PostgreSQL %i`, (version) => {
       sharedManifest({
         volume: cluster.volume,
         version,
+        hosts: 1,
         firstPort: cluster.firstPort,
         settings: { shared_buffers: '32MB', wal_keep_size: '64MB' },
       }),
@@ -67,25 +69,26 @@ describe.each(onVersion(18))(`backups of PostgreSQL %i`, (version) => {
   }
 
   async function write(): Promise<void> {
-    for (let i = 0; i < 4; i++) await ask(`insert into t values (${++rows})`);
+    for (let i = 0; i < 4; i++) await askMember(cluster, `insert into t values (${++rows})`);
   }
 
   async function mark(name: string): Promise<void> {
-    const [[target]] = (await ask(
+    const target = (await askMember(
+      cluster,
       "select to_char(clock_timestamp() at time zone 'utc', 'YYYY-MM-DD HH24:MI:SS.US') || 'Z'",
-    )) as [[string]];
+    ))!;
     moments[name] = { target, rows };
   }
 
   /** Waits until the archive contains everything that the primary has flushed so far. */
   async function archived(): Promise<void> {
-    const [[name]] = (await ask('select pg_walfile_name(pg_switch_wal())')) as [[string]];
+    const name = (await askMember(cluster, 'select pg_walfile_name(pg_switch_wal())'))!;
     const system = readdirSync(repository).find((one) => one.startsWith('test-'));
     while (!existsSync(join(repository, system!, 'wal', name))) await sleep(50);
   }
 
   test('can be taken from the primary and from a replica while WAL is archived', async () => {
-    await cluster.must('sql', '-c', 'create table t (n int)');
+    await askMember(cluster, 'create table t (n int)');
     archiver = cluster.start(['backup', 'archive', '--to', repository], { timeoutMs: 900_000 });
     const taken = await cluster.must<Taken>('backup', '--to', repository);
     expect(taken.backup.source).toBe('n1');
