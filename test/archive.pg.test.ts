@@ -39,7 +39,7 @@ describe.each(onVersion(18))('the continuous archive of a PostgreSQL %i group', 
     repository = join(cluster.folder, 'backups');
     await cluster.up(manifest(version, cluster.firstPort, `{ to: ${repository} }`));
     targets = await targetsIn(cluster);
-    writer = await Writer.start({ targets: () => targets, pauseMs: 5, sessions: 1 });
+    writer = await Writer.start({ targets: () => targets, pauseMs: 20, sessions: 1 });
   });
   afterAll(async () => {
     await writer?.stop();
