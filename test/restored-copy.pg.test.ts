@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { sleep } from '../src/system/lifecycle.ts';
 import { parseLsn } from '../src/system/lsn.ts';
+import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 
 let source: TestCluster;
@@ -12,16 +13,8 @@ let repository: string;
 let backups: string;
 let beforeDisaster: string;
 
-async function ask(cluster: TestCluster, sql: string): Promise<string> {
-  const { results } = await cluster.must<{ results: { rows: string[][] }[] }>(
-    'sql',
-    '--cluster',
-    'test',
-    '-c',
-    sql,
-  );
-  return results[0]!.rows.join(' ');
-}
+const ask = async (cluster: TestCluster, sql: string): Promise<string> =>
+  (await askMember(cluster, sql))!;
 
 async function write(cluster: TestCluster, note: string): Promise<void> {
   await ask(cluster, `insert into t values ('${note}')`);
@@ -64,7 +57,7 @@ groups:
   await copy.must('restore', '--from', repository, '--as', 'test', '--port', port);
   await ask(copy, "insert into t values ('copy')");
   await write(source, 'source');
-  beforeDisaster = await ask(source, 'select clock_timestamp()');
+  beforeDisaster = await ask(source, 'select clock_timestamp()::text');
   await write(source, 'last');
 });
 afterAll(async () => {
