@@ -13,6 +13,8 @@ import { NEW_BIN, OLD_BIN, UPGRADE } from './support/major-upgrade.ts';
 import { mustRun, startProgram } from './support/program.ts';
 
 const ENDPOINTS = ['rw', 'ro', 'split'] as const;
+/** For polls that start a command, which takes the processor from what they wait for. */
+const BY_COMMAND = { timeout: 180_000, interval: 3_000 };
 const suite = needingBuilds('after a major upgrade', 15, 18);
 
 describe.skipIf(suite.skip)(`${suite.name}`, { timeout: 900_000 }, () => {
@@ -151,7 +153,7 @@ groups:
 
   test('the new system is archived from its beginning, and gets a backup', async () => {
     await expect
-      .poll(async () => (await backups()).map(({ major }) => major).sort(), { timeout: 180_000 })
+      .poll(async () => (await backups()).map(({ major }) => major).sort(), BY_COMMAND)
       .toEqual([15, 18]);
     await expect
       .poll(async () => (await cluster.group()).backups)
@@ -171,7 +173,7 @@ groups:
 
   test('a restore finds the version that the group had at each time', async () => {
     await patiently(...UPGRADE);
-    await expect.poll(async () => (await backups()).length, { timeout: 180_000 }).toBe(3);
+    await expect.poll(async () => (await backups()).length, BY_COMMAND).toBe(3);
     await ask("insert into notes values ('c')");
     times.new = await now();
     const refused = await cluster.cli('restore', '--in-place', '--yes', '--to', times.old);
