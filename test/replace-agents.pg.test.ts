@@ -14,10 +14,13 @@ import { audit, BANK, connect, runAt, Transfers } from './support/transfers.ts';
 import { agentOn, createVisits, machineWith, undisturbed } from './support/upgrading.ts';
 
 /** Installs this release again as another build, or with its agent as a later release. */
-async function installNext(cluster: TestCluster, release = RELEASE): Promise<void> {
+async function installNext(
+  cluster: TestCluster,
+  { release = RELEASE, build = 'next' } = {},
+): Promise<void> {
   await install(cluster, ROOT);
   const dist = join(installationOf(cluster), 'dist');
-  await writeFile(join(dist, 'BUILD'), 'next');
+  await writeFile(join(dist, 'BUILD'), build);
   const agent = join(dist, 'agent', 'main.js');
   const text = await readFile(agent, 'utf8');
   // The build may break a line anywhere, also in a string.
@@ -78,7 +81,7 @@ test('a coordinator is replaced between transactions, and nothing is downgraded'
   const ended = new Promise((resolve) => idle.once('error', resolve));
   await busy.query('begin; insert into visits values (1)');
 
-  await installNext(cluster, '99.0.0');
+  await installNext(cluster, { release: '99.0.0' });
   const load = new Transfers([uri], 100);
   try {
     await undisturbed(cluster, [uri], async () => {
@@ -110,7 +113,7 @@ test('a coordinator is replaced between transactions, and nothing is downgraded'
   expect(await agentOn(cluster, 'h1')).toEqual(agent);
 });
 
-test('a logger is not replaced while commits need it', async () => {
+test('a logger is not replaced while commits need it, and an agent in the foreground is only named', async () => {
   const cluster = await machineWith(ROOT);
   await cluster.up(quorumManifest({ version, firstPort: cluster.firstPort }));
   const { pid } = await cluster.member('n3');
@@ -126,18 +129,14 @@ test('a logger is not replaced while commits need it', async () => {
   await upgraded;
   expect((await cluster.waitHealthy()).groups[0]).toMatchObject({ term: 1, primary: 'n1' });
   expect((await cluster.member('n3')).pid).not.toBe(pid);
-});
 
-test('an agent in the foreground is named, and left running', async () => {
-  const cluster = await machineWith(ROOT);
-  await cluster.up(quorumManifest({ version, firstPort: cluster.firstPort }));
   await cluster.killAgent('h2');
   const { child } = cluster.start(['agent', '--host', 'h2']);
   await expect.poll(async () => (await agentOn(cluster, 'h2'))?.waitsFor).toEqual([]);
-  await installNext(cluster);
+  await installNext(cluster, { build: 'third' });
   expect((await cluster.cli('up')).stderr).toContain(
     `h2 (process ${child.pid}) runs another build`,
   );
   expect((await agentOn(cluster, 'h2'))?.pid).toBe(child.pid);
-  expect((await agentOn(cluster, 'h1'))?.build).toBe('next');
+  expect((await agentOn(cluster, 'h1'))?.build).toBe('third');
 });
