@@ -10,8 +10,8 @@ import { askMember, targetsIn } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, type Target } from './support/connect.ts';
 import { signal } from './support/host.ts';
-import { quorumManifest } from './support/manifest.ts';
 import { onVersion } from './support/versions.ts';
+import { oneHostQuorum } from './support/one-host-quorum.ts';
 
 describe.each(onVersion(18))(`a commit of PostgreSQL %i that waits`, (version) => {
   let cluster: TestCluster;
@@ -23,7 +23,7 @@ describe.each(onVersion(18))(`a commit of PostgreSQL %i that waits`, (version) =
   beforeAll(async () => {
     cluster = await TestCluster.open();
     await cluster.up(
-      quorumManifest({
+      oneHostQuorum({
         cluster: 'sessions',
         version,
         firstPort: cluster.firstPort,
