@@ -1,14 +1,11 @@
-/**
- * Users change settings on which the cluster relies. PostgreSQL refuses this, or pgorbit reverts it
- * and reports an event. No acknowledged commit is lost.
- */
+/** Users change settings on which the cluster relies. pgorbit reverts or reports this. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { MemberStatus } from '../src/model/api.ts';
-import { askMember, targetsIn } from './support/ask.ts';
+import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
-import { quorumManifest, sharedManifest } from './support/manifest.ts';
-import { Writer } from './support/writer.ts';
+import { sharedManifest } from './support/manifest.ts';
 import { onVersion } from './support/versions.ts';
+import { oneHostQuorum } from './support/one-host-quorum.ts';
 
 const NAMES = 'show synchronous_standby_names';
 
@@ -23,36 +20,6 @@ const putBack = async (cluster: TestCluster, name: string): Promise<boolean> =>
     ({ kind, message }) => kind === 'setting-put-back' && message.includes(name),
   );
 
-test('ALTER SYSTEM is refused from PostgreSQL 17 on, and no acknowledged commit is lost', async () => {
-  const cluster = await TestCluster.open();
-  try {
-    await cluster.up(
-      quorumManifest({
-        cluster: 'refused',
-        version: 18,
-        firstPort: cluster.firstPort,
-      }),
-    );
-    const targets = await targetsIn(cluster);
-    const writer = await Writer.start({ targets: () => targets, sessions: 4 });
-    try {
-      await expect.poll(() => writer.acknowledgements.count).toBeGreaterThan(100);
-      await expect(alterSystem(cluster, "synchronous_standby_names = ''")).rejects.toThrow(
-        'ALTER SYSTEM is not allowed in this environment',
-      );
-      await askMember(cluster, 'select pg_reload_conf()');
-      const before = performance.now();
-      await cluster.kill('n1');
-      await writer.acknowledgedAfter(before, 60_000);
-    } finally {
-      await writer.stop();
-    }
-    expect(await writer.verify()).toMatchObject({ missing: [] });
-  } finally {
-    await cluster.destroy();
-  }
-});
-
 describe.each(
   onVersion(15).map(
     (version) => [version, version === 18 ? { allow_alter_system: 'on' } : {}] as const,
@@ -62,7 +29,7 @@ describe.each(
   beforeAll(async () => {
     cluster = await TestCluster.open();
     await cluster.up(
-      quorumManifest({
+      oneHostQuorum({
         cluster: 'allowed',
         version,
         settings,
@@ -134,6 +101,7 @@ test('unknown names in synchronous_standby_names block an asynchronous group onl
         volume: cluster.volume,
         driver: 'copy',
         replicas: 1,
+        hosts: 1,
         firstPort: cluster.firstPort,
       }),
     );

@@ -17,6 +17,8 @@ import { Writer } from './support/writer.ts';
 import { onVersion } from './support/versions.ts';
 
 const WRITABLE_MS = 60_000;
+/** For the writer during a long event. */
+const PACED = { pauseMs: 40 };
 
 describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
   let cluster: TestCluster;
@@ -40,8 +42,11 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
    * Writes while `event` runs, and until writes are acknowledged after it. Then verifies that no
    * acknowledged write is missing.
    */
-  async function underWriter(event: () => Promise<void>): Promise<void> {
-    const writer = await Writer.start({ targets: () => targets, sessions: 4 });
+  async function underWriter(
+    event: () => Promise<void>,
+    pace: { pauseMs?: number } = {},
+  ): Promise<void> {
+    const writer = await Writer.start({ targets: () => targets, sessions: 4, ...pace });
     try {
       await expect
         .poll(() => writer.acknowledgements.count, { timeout: WRITABLE_MS })
@@ -89,7 +94,16 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
 
   test('kill -9 of the primary: the replica takes over, and the old primary returns as a replica', async () => {
     await fromN1();
-    await underWriter(async () => void (await cluster.kill('n1')));
+    await underWriter(async () => {
+      // An attempt to switch the quorum off must not cost a commit.
+      if (version >= 17) {
+        await expect(
+          askMember(cluster, "alter system set synchronous_standby_names = ''"),
+        ).rejects.toThrow('ALTER SYSTEM is not allowed in this environment');
+        await askMember(cluster, 'select pg_reload_conf()');
+      }
+      await cluster.kill('n1');
+    });
     await whole();
     expect(await cluster.group()).toMatchObject({ primary: 'n2' });
   });
@@ -346,7 +360,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
       // The agent is killed too, so that the old primary cannot take part in the election.
       signal(await processesOf(cluster, 'h1'), 'SIGKILL');
       signal(replica, 'SIGCONT');
-    });
+    }, PACED);
     await cluster.must('up');
     await whole();
     const elected = (await cluster.events()).findLast((event) => event.kind === 'elected');
@@ -395,7 +409,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
       await cluster.must('remove', 'n5');
       await cluster.must('add', 'logger', '--name', 'n3', '--host', 'h3');
       await cluster.kill('n1');
-    });
+    }, PACED);
     await whole();
   });
 
