@@ -27,7 +27,9 @@ function play(
     let targets: Target[] = [];
     beforeAll(async () => {
       cluster = await TestCluster.open();
-      await cluster.up(sceneManifest(cluster, scene, { failover }));
+      // Only the tests of automatic failover kill agents.
+      const hosts = failover === 'automatic' ? 3 : 1;
+      await cluster.up(sceneManifest(cluster, scene, { failover, hosts }));
       targets = await targetsIn(cluster);
     });
     afterAll(() => cluster?.destroy());
