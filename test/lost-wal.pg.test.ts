@@ -23,7 +23,7 @@ describe.skipIf(reason !== null)(
 
     beforeAll(async () => {
       cluster = await TestCluster.open();
-      await cluster.up(sceneManifest(cluster, scene));
+      await cluster.up(sceneManifest(cluster, scene, { hosts: 1 }));
       await ask('create table paid (id int)');
     });
     afterAll(() => cluster?.destroy());
