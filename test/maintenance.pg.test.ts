@@ -42,8 +42,10 @@ describe('three replicas with quorum commit', () => {
         `    router: { rw: ${cluster.firstPort + 30}, ro: ${cluster.firstPort + 31}, split: ${cluster.firstPort + 32} }\n    members:`,
       );
 
+  let readUri: string | undefined;
   async function reader(): Promise<string> {
-    const client = await connectTo(targetsOf(await cluster.uri('--endpoint', 'ro'))[0]!, {
+    readUri ??= await cluster.uri('--endpoint', 'ro');
+    const client = await connectTo(targetsOf(readUri)[0]!, {
       connectMs: 30_000,
       queryMs: 30_000,
     });
@@ -157,8 +159,8 @@ describe('other members and storage', () => {
 
   test('on a shared volume, a lagging replica takes over in place of one with `promote: false`', async () => {
     const cluster = await open(({ firstPort, volume }) =>
-      sharedManifest({ firstPort, volume }).replace(
-        'host: h2, role: replica',
+      sharedManifest({ firstPort, volume, hosts: 1 }).replace(
+        'n2: { host: h1, role: replica',
         '$&, promote: false',
       ),
     );
