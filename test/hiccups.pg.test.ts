@@ -40,7 +40,8 @@ groups:
 });
 afterAll(() => cluster?.destroy());
 
-const main = async () => (await cluster.status()).groups.find(({ name }) => name === 'main')!;
+const main = async () =>
+  (await cluster.call('GET /v1/status', {})).groups.find(({ name }) => name === 'main')!;
 const primaryPid = async () => (await main()).members.find(({ name }) => name === 'n1')!.pid!;
 const agentPid = async (host: string) =>
   (await runningAgent(agentDir(cluster.home, cluster.name, host)))?.pid;
@@ -49,8 +50,11 @@ const statesOf = (pid: number) => [
   ...new Set(withDescendants([pid]).flatMap((one) => activityOf(one)?.state ?? [])),
 ];
 
+const uris: Record<string, Promise<string>> = {};
+
 async function session(...where: string[]): Promise<Client> {
-  const client = await connectTo(targetsOf(await cluster.uri(...where))[0]!, { connectMs: 20_000 });
+  const uri = await (uris[where.join(' ')] ??= cluster.uri(...where));
+  const client = await connectTo(targetsOf(uri)[0]!, { connectMs: 20_000 });
   onTestFinished(() => drop(client));
   return client;
 }
