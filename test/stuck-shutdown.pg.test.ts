@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { serverChildren } from '../src/engine/children.ts';
 import { sendSignal } from '../src/system/proc.ts';
+import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { EVERYTHING } from './support/versions.ts';
 
@@ -12,11 +13,7 @@ const IGNORES_SIGNALS = `copy (select) to program 'trap "" INT TERM QUIT; sleep 
 describe.each(EVERYTHING ? [18, 15] : [18])('a shutdown of PostgreSQL %i', (version) => {
   let cluster: TestCluster;
 
-  const sql = async (text: string): Promise<string> => {
-    const { code, stdout, stderr } = await cluster.cli('sql', '-c', text);
-    expect(code, stderr).toBe(0);
-    return stdout;
-  };
+  const sql = (text: string) => askMember(cluster, text);
   const lastEvent = async (kind: string) =>
     (await cluster.events()).findLast((event) => event.kind === kind)?.message;
 
@@ -65,7 +62,7 @@ groups:
     await sql('insert into t select generate_series(1, 4711)');
     await quickly('switchover', '--to', 'n2');
     await session.ended;
-    expect(await sql('select count(*) from t')).toContain('4711');
+    expect(await sql('select count(*) from t')).toBe('4711');
     expect(await lastEvent('backend-ended')).toMatch(new RegExp(`process ${backend} .*killed`));
     expect(await lastEvent('elected')).toMatch(/elected n2 .* streams WAL up to \S+ from n1/);
     await cluster.waitHealthy({ members: 2 });
@@ -74,10 +71,9 @@ groups:
   test('stays clean with a suspended backend and a replica that does not answer', async () => {
     await sql('create unlogged table kept as select 4712 as i');
     const session = cluster.start(['sql', '-c', 'select pg_sleep(100)']);
-    const sleeper = () =>
-      sql(`select 'pid=' || pid from pg_stat_activity where wait_event = 'PgSleep'`);
-    await expect.poll(sleeper).toContain('pid=');
-    const backend = Number(/pid=(\d+)/.exec(await sleeper())![1]);
+    const sleeper = () => sql(`select pid from pg_stat_activity where wait_event = 'PgSleep'`);
+    await expect.poll(sleeper).not.toBeNull();
+    const backend = Number(await sleeper());
     const { name } = await cluster.primary();
     const replica = (await cluster.group()).members.find((one) => one.name !== name)!;
     const receiver = serverChildren(replica.pid!).find(({ title }) => /walreceiver/.test(title))!;
@@ -85,7 +81,7 @@ groups:
     await quickly('restart', name).finally(() => sendSignal(receiver.pid, 'SIGCONT'));
     await session.ended;
     expect(await lastEvent('backend-ended')).toMatch(new RegExp(`process ${backend} .*resumed`));
-    expect(await sql('table kept')).toContain('4712');
+    expect(await sql('table kept')).toBe('4712');
     await cluster.waitHealthy({ members: 2 });
   });
 
