@@ -9,7 +9,7 @@ import { TestCluster } from './support/cluster.ts';
 import { sharedManifest } from './support/manifest.ts';
 import { mustRun } from './support/program.ts';
 
-const WAIT = { timeout: 60_000, interval: 50 };
+const WAIT = { timeout: 60_000, interval: 200 };
 /**
  * The copy of an empty database system has about 25 MB. At this rate, there is enough time to
  * interrupt it.
@@ -46,7 +46,7 @@ describe('a standby of a quorum group whose WAL comes from the logger', () => {
     await cluster.up(`
 cluster: three
 engine: { kind: postgres, version: 18 }
-hosts: { h1: 127.0.0.1, h2: 127.0.0.1, h3: 127.0.0.1 }
+hosts: { h1: 127.0.0.1 }
 groups:
   main:
     storage: local
@@ -54,9 +54,9 @@ groups:
     settings: { shared_buffers: 32MB }
     members:
       n1: { host: h1, role: primary, port: ${cluster.firstPort} }
-      n2: { host: h2, role: replica, port: ${cluster.firstPort + 1} }
-      l1: { host: h3, role: logger, port: ${cluster.firstPort + 2} }
-      s1: { host: h3, role: standby, port: ${cluster.firstPort + 3}, source: logger }
+      n2: { host: h1, role: replica, port: ${cluster.firstPort + 1} }
+      l1: { host: h1, role: logger, port: ${cluster.firstPort + 2} }
+      s1: { host: h1, role: standby, port: ${cluster.firstPort + 3}, source: logger }
 `);
     await askMember(cluster, 'create table t (a int); insert into t values (1)');
   });
