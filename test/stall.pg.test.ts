@@ -8,7 +8,10 @@ import { forward } from '../chaos/machines/forward.ts';
 import { upAndJoin } from '../chaos/machines/join.ts';
 import { Lab, whyNoLab } from '../chaos/machines/lab.ts';
 import type { Machine } from '../chaos/machines/machine.ts';
+import { readIdentity } from '../src/common/identity/files.ts';
+import { RpcClient } from '../src/common/rpc/client.ts';
 import type { StatusDocument } from '../src/model/api.ts';
+import { adminDir } from '../src/system/home.ts';
 import { sleep } from '../src/system/lifecycle.ts';
 import { withDescendants } from '../src/system/proc.ts';
 import { connectTo, drop, targetsOf, type Target } from './support/connect.ts';
@@ -42,6 +45,7 @@ describe.skipIf(reason !== null)(
   `a primary${reason === null ? '' : ` (skipped: ${reason})`}`,
   () => {
     let lab: Lab;
+    let agentOfH3: RpcClient;
     /** By host: its server, and its router. */
     const servers: Record<string, Target> = {};
     const routers: Record<string, Target> = {};
@@ -54,6 +58,9 @@ describe.skipIf(reason !== null)(
     }
     const status = async () => JSON.parse(await must('status', '--json')) as StatusDocument;
     const group = async () => (await status()).groups[0]!;
+    /** Like group(), but cheap enough for polls. */
+    const groupByApi = async () =>
+      (await agentOfH3.call('GET /v1/status', {}, { timeoutMs: 3_000 })).groups[0]!;
     const events = () => must('events', '--number', '500');
 
     async function apply(failover: string) {
@@ -62,14 +69,28 @@ describe.skipIf(reason !== null)(
     }
 
     async function healthy() {
-      await expect
-        .poll(async () => (await group()).reason, { timeout: 120_000, interval: 1_000 })
-        .toBe('');
-      const { members } = await group();
+      const { members } = await vi.waitFor(
+        async () => {
+          const found = await groupByApi();
+          expect(found.reason).toBe('');
+          return found;
+        },
+        { timeout: 120_000, interval: 1_000 },
+      );
       const [primary, replica] = ['primary', 'replica'].map((role) =>
         members.find((one) => one.role === role)!,
       );
       return { primary: primary!, replica: replica!, machine: lab.machine(primary!.host) };
+    }
+
+    /** Waits for the API, and then for `status`, which has to answer during the fault too. */
+    async function becomesPrimary(name: string, timeout: number) {
+      await expect
+        .poll(async () => (await groupByApi()).primary === name && (await group()).primary, {
+          timeout,
+          interval: 500,
+        })
+        .toBe(name);
     }
 
     async function ask(target: Target, sql: string) {
@@ -97,9 +118,7 @@ describe.skipIf(reason !== null)(
         const undo = await fault(found);
         try {
           await meanwhile?.(found);
-          await expect
-            .poll(async () => (await group()).primary, { timeout: WRITABLE_MS, interval: 1_000 })
-            .toBe(found.replica.name);
+          await becomesPrimary(found.replica.name, WRITABLE_MS);
           const { count } = writer.acknowledgements;
           await expect.poll(() => writer.acknowledgements.count).toBeGreaterThan(count + 1);
         } finally {
@@ -142,6 +161,10 @@ describe.skipIf(reason !== null)(
       await writeFile(`${lab.shared}/m.yaml`, manifest(lab));
       const hosts = Object.fromEntries(lab.machines.map((one) => [one.name, one]));
       await upAndJoin(hosts, `${lab.shared}/m.yaml`);
+      const agent = (await status()).agents.find(({ host }) => host === 'h3')!;
+      const { host: address, port } = await forward(lab.client('app'), agent, agent.port);
+      const identity = await readIdentity(adminDir(lab.machine('h1').outerHome, 'stall'));
+      agentOfH3 = new RpcClient({ host: 'h3', address, port }, identity);
       const [login] = targetsOf((await must('uri')).trim());
       for (const machine of lab.machines.slice(0, 2)) {
         servers[machine.name] = { ...login!, ...(await forward(lab.client('app'), machine, PORT)) };
@@ -154,7 +177,10 @@ describe.skipIf(reason !== null)(
     afterEach(async ({ task }) => {
       if (task.result?.state === 'fail') console.log(await events());
     });
-    afterAll(() => lab.destroy());
+    afterAll(() => {
+      agentOfH3?.close();
+      return lab.destroy();
+    });
 
     test('gets a voter back whose replay waits for a query', async () => {
       const { primary, replica } = await healthy();
@@ -237,9 +263,7 @@ describe.skipIf(reason !== null)(
         () => 'ended',
       );
       try {
-        await expect
-          .poll(async () => (await group().catch(() => null))?.primary, { timeout: 120_000 })
-          .toBe(replica.name);
+        await becomesPrimary(replica.name, 120_000);
       } finally {
         await machine.thaw();
         signal([pid], 'SIGCONT');
@@ -255,7 +279,8 @@ describe.skipIf(reason !== null)(
       await replacedDuring(
         ({ machine }) => cutOff(machine),
         async () => {
-          await expect.poll(events).toContain('failover is manual');
+          await expect.poll(groupByApi).toMatchObject({ state: 'down' });
+          await expect.poll(events, { interval: 1_000 }).toContain('failover is manual');
           expect(await group()).toMatchObject({ state: 'down' });
           await must('switchover');
         },
@@ -267,7 +292,9 @@ describe.skipIf(reason !== null)(
           return () => signal(family, 'SIGCONT');
         },
         async ({ replica }) => {
-          await expect.poll(async () => (await group()).reason).toContain('the postmaster hangs');
+          await expect
+            .poll(async () => (await groupByApi()).reason)
+            .toContain('the postmaster hangs');
           await must('promote', replica.name, '--force');
         },
       );
