@@ -1,62 +1,26 @@
 /** Members are reinitialized on request, and after a damaged page has been found. */
 import {
-  closeSync,
   existsSync,
   lstatSync,
   mkdirSync,
-  openSync,
   renameSync,
   rmSync,
   symlinkSync,
   writeFileSync,
-  writeSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { memberDir } from '../src/system/home.ts';
 import { withDescendants } from '../src/system/proc.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { signal } from './support/host.ts';
-import { quorumManifest, shardedManifest } from './support/manifest.ts';
-import { SCENES, sceneManifest } from './support/scenes.ts';
-import { Sites } from './support/sites.ts';
-import { runAt } from './support/transfers.ts';
+import { quorumManifest } from './support/manifest.ts';
 import { onVersion } from './support/versions.ts';
+import { createTable, damage } from './support/repair.ts';
 
 const SOON = { timeout: 90_000 };
 const settings = { shared_buffers: '16MB' };
-
-/** Creates a table with an index on the primary, and writes them to its disk. */
-async function createTable(cluster: TestCluster, name: string): Promise<void> {
-  await askMember(
-    cluster,
-    `create table ${name} (i int primary key) with (autovacuum_enabled = off);
-     insert into ${name} select generate_series(1, 1000)`,
-  );
-  await askMember(cluster, `vacuum freeze ${name}`);
-  await askMember(cluster, 'checkpoint');
-}
-
-/** Overwrites 8 bytes of a relation's second block. @returns how pgorbit has to name the block */
-async function damage(cluster: TestCluster, relation: string, member: string): Promise<string> {
-  const ask = (sql: string) => askMember(cluster, sql, member);
-  await ask('checkpoint');
-  const file = await ask(`select pg_relation_filepath('${relation}')`);
-  const fd = openSync(join((await ask('show data_directory'))!, file!), 'r+');
-  writeSync(fd, 'damaged!', 8192 + 4000);
-  closeSync(fd);
-  return `block 1 of file "${file}"`;
-}
-
-/** Expects `reinit` to replace a member's data directory: a file that was put there is gone. */
-async function expectNewCopy(uri: string, reinit: () => Promise<void>): Promise<void> {
-  const marker = async () =>
-    join(String((await runAt(uri, 'show data_directory'))[0]![0]), 'marker');
-  writeFileSync(await marker(), '');
-  await reinit();
-  expect(existsSync(await marker())).toBe(false);
-}
 
 const damagedIn = async (cluster: TestCluster): Promise<string[]> =>
   (await cluster.group()).members
@@ -243,59 +207,4 @@ describe.each(onVersion(18))('repairs in a quorum group, PostgreSQL %i', (versio
     expect((await segment()) - before).toBeLessThanOrEqual(2);
     expect((await cluster.member('n2')).problems[0]?.hint).toContain('no replica is sound');
   });
-});
-
-async function open(): Promise<TestCluster> {
-  const cluster = await TestCluster.open();
-  onTestFinished(() => cluster.destroy());
-  return cluster;
-}
-
-test('on a shared volume, a replica is cloned from a sound member', async () => {
-  const cluster = await open();
-  await cluster.up(sceneManifest(cluster, SCENES.folder, { hosts: 1, settings }));
-  await createTable(cluster, 't');
-  await damage(cluster, 't', 'n1');
-  const backUp = (...args: string[]) =>
-    cluster.cli('backup', '--to', join(cluster.folder, 'backups'), ...args);
-  expect(await backUp()).toMatchObject({ code: 1 });
-  await cluster.must('reinit', 'n2');
-  expect(await backUp('--source', 'n2')).toMatchObject({ code: 0 });
-  await cluster.must('switchover');
-  await cluster.must('reinit', 'n1', '--from', 'n3');
-  expect(await backUp('--source', 'n1')).toMatchObject({ code: 0 });
-  await cluster.waitHealthy();
-});
-
-test('a replica of a datanode is reinitialized', async () => {
-  const cluster = await open();
-  await cluster.up(shardedManifest({ version: 18, firstPort: cluster.firstPort }));
-  await cluster.must('add', 'replica', '--name', 'r1', '--group', 'dn1');
-  await expectNewCopy(await cluster.uri('--member', 'dn1/r1'), async () => {
-    expect(await cluster.must('reinit', 'dn1/r1')).toMatchObject({ group: 'dn1' });
-    await cluster.waitHealthy();
-  });
-});
-
-test('the members of a standby site are reinitialized, also the one that leads', async () => {
-  const manifest = (head: string) => (cluster: TestCluster) =>
-    `${head}
-hosts: { h1: { address: 127.0.0.1, port: ${cluster.firstPort} } }
-groups:
-  main:
-    storage: local
-    settings: { shared_buffers: 16MB }
-    members:
-      n1: { host: h1, role: primary, port: ${cluster.firstPort + 10} }
-      n2: { host: h1, role: replica, port: ${cluster.firstPort + 11} }
-`;
-  let sites!: Sites;
-  onTestFinished(() => sites.destroy());
-  const manifests = { a: manifest('cluster: a'), b: manifest('cluster: b\nstandby_of: a') };
-  await Sites.create(manifests, (made) => (sites = made));
-  for (const member of ['n2', 'n1'])
-    await expectNewCopy(await sites.b.uri('--member', member), async () => {
-      await sites.b.must('reinit', member);
-      await sites.whole(sites.a);
-    });
 });
