@@ -14,6 +14,7 @@ import { sleep } from '../src/system/lifecycle.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { loseAgent } from './support/host.ts';
+import { askCluster } from './support/ask-cluster.ts';
 
 const WAIT = { timeout: 90_000, interval: 100 };
 
@@ -56,16 +57,7 @@ describe('a standby whose agent is killed while the standby is being detached', 
     readdirSync(join(home, 'storage', 'data', 'pg_wal'))
       .filter((name) => name.endsWith('.history'))
       .join(' ');
-  const ask = async (name: string, sql: string): Promise<string | null> =>
-    (
-      await cluster.must<{ results: { rows: (string | null)[][] }[] }>(
-        'sql',
-        '--cluster',
-        name,
-        '-c',
-        sql,
-      )
-    ).results.at(-1)!.rows[0]?.[0] ?? null;
+  const ask = (name: string, sql: string) => askCluster(cluster, name, sql);
   const caughtUp = async (): Promise<void> => {
     await expect
       .poll(() => askMember(cluster, 'select count(*) from t', 's1').catch(String), WAIT)

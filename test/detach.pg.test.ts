@@ -11,13 +11,15 @@ import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf } from './support/connect.ts';
 import { processesOf, signal } from './support/host.ts';
 import type { StatusDocument } from '../src/model/api.ts';
+import { askCluster } from './support/ask-cluster.ts';
 
 const WAIT = { timeout: 60_000, interval: 50 };
 
-const manifest = (cluster: TestCluster): string => `
+/** @param hosts those of n1, n2 and s1 */
+const manifest = (cluster: TestCluster, hosts: string[]): string => `
 cluster: old
 engine: { kind: postgres, version: 15 }
-hosts: { h1: 127.0.0.1, h2: 127.0.0.1, h3: 127.0.0.1 }
+hosts: { ${[...new Set(hosts)].map((host) => `${host}: 127.0.0.1`).join(', ')} }
 volumes: { main: ${JSON.stringify(cluster.volume)} }
 groups:
   main:
@@ -25,26 +27,15 @@ groups:
     volume: main
     settings: { shared_buffers: 32MB }
     members:
-      n1: { host: h1, role: primary, port: ${cluster.firstPort} }
-      n2: { host: h2, role: replica, port: ${cluster.firstPort + 1} }
-      s1: { host: h3, role: standby, port: ${cluster.firstPort + 2} }
+      n1: { host: ${hosts[0]}, role: primary, port: ${cluster.firstPort} }
+      n2: { host: ${hosts[1]}, role: replica, port: ${cluster.firstPort + 1} }
+      s1: { host: ${hosts[2]}, role: standby, port: ${cluster.firstPort + 2} }
 `;
 
 interface Promoted {
   cluster: string;
   recoveryPoint: { timeline: number; lsn: string; time: string | null };
   forgotten: boolean;
-}
-
-/** Returns the first value of a statement on one of the clusters in the test's home. */
-async function ask(cluster: TestCluster, name: string, sql: string): Promise<string> {
-  const { uri } = await cluster.must<{ uri: string }>('uri', '--cluster', name);
-  const client = await connectTo(targetsOf(uri)[0]!);
-  try {
-    return String((await client.query<unknown[]>({ text: sql, rowMode: 'array' })).rows[0]?.[0]);
-  } finally {
-    drop(client);
-  }
 }
 
 /**
@@ -59,7 +50,7 @@ describe('a standby of a healthy cluster', () => {
   let cluster: TestCluster;
   beforeAll(async () => {
     cluster = await TestCluster.open();
-    await cluster.up(manifest(cluster));
+    await cluster.up(manifest(cluster, ['h1', 'h1', 'h1']));
     await askMember(cluster, 'create table t (a int); insert into t values (1), (2)');
   });
   afterAll(() => cluster?.destroy());
@@ -108,7 +99,7 @@ describe('a standby of a healthy cluster', () => {
         { ok: false, message: expect.stringContaining('division by zero') },
       ],
     });
-    expect(await readdir(join(cluster.home, 'old', 'h3', 'members', 'main', 's1'))).not.toContain(
+    expect(await readdir(join(cluster.home, 'old', 'h1', 'members', 'main', 's1'))).not.toContain(
       'storage.drill',
     );
     expect(await cluster.pids()).toEqual(before);
@@ -133,20 +124,24 @@ describe('a standby of a healthy cluster', () => {
         time: expect.stringMatching(/^20\d\d-/),
       },
     });
-    await ask(cluster, 'dr', 'insert into t values (3)');
-    expect(await ask(cluster, 'dr', 'select count(*) from t')).toBe('3');
-    expect(await ask(cluster, 'old', 'select count(*) from t')).toBe('2');
+    await askCluster(cluster, 'dr', 'insert into t values (3)');
+    expect(await askCluster(cluster, 'dr', 'select count(*) from t')).toBe('3');
+    expect(await askCluster(cluster, 'old', 'select count(*) from t')).toBe('2');
     const old = await cluster.must<StatusDocument>('status', '--cluster', 'old');
     expect(old.groups[0]).toMatchObject({
       state: 'healthy',
       members: [{ name: 'n1' }, { name: 'n2' }],
     });
     expect(
-      await ask(cluster, 'old', "select string_agg(slot_name, ' ') from pg_replication_slots"),
+      await askCluster(
+        cluster,
+        'old',
+        "select string_agg(slot_name, ' ') from pg_replication_slots",
+      ),
     ).toBe('pgorbit_n2');
     const marker = JSON.parse(
       await readFile(
-        join(cluster.home, 'dr', 'h3', 'members', 'main', 's1', 'storage', 'pgorbit.json'),
+        join(cluster.home, 'dr', 'h1', 'members', 'main', 's1', 'storage', 'pgorbit.json'),
         'utf8',
       ),
     ) as { cluster: string };
@@ -155,17 +150,17 @@ describe('a standby of a healthy cluster', () => {
 
   test('can get a replica once detached, and the old cluster can reuse its name', async () => {
     await cluster.must('add', 'replica', '--cluster', 'dr', '--name', 'r1');
-    await cluster.must('add', 'standby', '--cluster', 'old', '--name', 's1', '--host', 'h3');
-    expect(await ask(cluster, 'old', 'select count(*) from pg_stat_replication')).toBe('2');
-    expect(await ask(cluster, 'dr', 'select count(*) from pg_stat_replication')).toBe('1');
+    await cluster.must('add', 'standby', '--cluster', 'old', '--name', 's1', '--host', 'h1');
+    expect(await askCluster(cluster, 'old', 'select count(*) from pg_stat_replication')).toBe('2');
+    expect(await askCluster(cluster, 'dr', 'select count(*) from pg_stat_replication')).toBe('1');
   });
 
   test('is not affected when the old cluster is destroyed', async () => {
     await cluster.must('destroy', '--yes', '--cluster', 'old');
-    expect(await ask(cluster, 'dr', 'select count(*) from t')).toBe('3');
+    expect(await askCluster(cluster, 'dr', 'select count(*) from t')).toBe('3');
     await cluster.must('down', '--cluster', 'dr');
     await cluster.must('up', '--cluster', 'dr');
-    expect(await ask(cluster, 'dr', 'select count(*) from t')).toBe('3');
+    expect(await askCluster(cluster, 'dr', 'select count(*) from t')).toBe('3');
   });
 });
 
@@ -173,7 +168,7 @@ describe('a standby whose site is lost', () => {
   let cluster: TestCluster;
   beforeAll(async () => {
     cluster = await TestCluster.open();
-    await cluster.up(manifest(cluster));
+    await cluster.up(manifest(cluster, ['h1', 'h2', 'h3']));
     await askMember(cluster, 'create table t (a int); insert into t values (1), (2)');
   });
   afterAll(() => cluster?.destroy());
@@ -196,8 +191,8 @@ describe('a standby whose site is lost', () => {
       forgotten: false,
       recoveryPoint: { timeline: 1 },
     });
-    expect(await ask(cluster, 'dr', 'select count(*) from t')).toBe('2');
-    await ask(cluster, 'dr', 'insert into t values (3)');
+    expect(await askCluster(cluster, 'dr', 'select count(*) from t')).toBe('2');
+    await askCluster(cluster, 'dr', 'insert into t values (3)');
     await rename(join(cluster.folder, 'admin'), adminDir(cluster.home, 'old'));
   });
 
@@ -211,11 +206,11 @@ describe('a standby whose site is lost', () => {
     expect(
       (await cluster.must<StatusDocument>('status', '--cluster', 'old')).groups[0],
     ).toMatchObject({ state: 'healthy', members: [{ name: 'n1' }, { name: 'n2' }] });
-    expect(await ask(cluster, 'dr', 'select count(*) from t')).toBe('3');
+    expect(await askCluster(cluster, 'dr', 'select count(*) from t')).toBe('3');
   });
 
   test("can take the old cluster's data as its own standby, after their diverged writes are rewound", async () => {
-    await ask(cluster, 'old', 'insert into t values (100)');
+    await askCluster(cluster, 'old', 'insert into t values (100)');
     const running = await cluster.cli('standby', 'follow', 'old', '--cluster', 'dr', '--json');
     expect(running).toMatchObject({
       code: 3,
@@ -229,7 +224,7 @@ describe('a standby whose site is lost', () => {
       '--cluster',
       'dr',
     );
-    await ask(cluster, 'dr', 'insert into t values (4)');
+    await askCluster(cluster, 'dr', 'insert into t values (4)');
     const status = await cluster.must<StatusDocument>('status', '--cluster', 'dr');
     expect(status.groups[0]).toMatchObject({
       state: 'healthy',
