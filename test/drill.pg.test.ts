@@ -4,37 +4,41 @@
  */
 import { chown, mkdir, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterEach, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { postgresOsUser } from '../src/system/os-user.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { whyNoImages } from './support/volume.ts';
 
-const WAIT = { timeout: 60_000, interval: 20 };
+const WAIT = { timeout: 60_000, interval: 200 };
 
-const manifest = (cluster: TestCluster, driver: 'btrfs' | 'reflink' | null): string => `
+const noImages = await whyNoImages();
+/** Each of these names a driver, a volume with it, and the standby on that volume. */
+const DRIVERS = noImages === null ? ['btrfs', 'reflink'] : [];
+
+const manifest = ({ folder, firstPort }: TestCluster): string => `
 cluster: drill
 engine: { kind: postgres, version: 15 }
 hosts: { h1: 127.0.0.1, h2: 127.0.0.1 }
-${driver === null ? '' : `volumes: { far: { path: ${JSON.stringify(join(cluster.folder, 'far'))}, driver: ${driver}, size: 700MB } }`}
+${DRIVERS.length === 0 ? '' : 'volumes:'}
+${DRIVERS.map((name) => `  ${name}: { path: ${JSON.stringify(join(folder, name))}, driver: ${name}, size: 700MB }`).join('\n')}
 groups:
   main:
     storage: local
     settings: { shared_buffers: 32MB }
     members:
-      n1: { host: h1, role: primary, port: ${cluster.firstPort} }
-      s1: { host: h2, role: standby, port: ${cluster.firstPort + 1}${driver === null ? '' : ', volume: far'} }
+      n1: { host: h1, role: primary, port: ${firstPort} }
+      s1: { host: h2, role: standby, port: ${firstPort + 1} }
+${DRIVERS.map((name, i) => `      ${name}: { host: h2, role: standby, port: ${firstPort + 2 + i}, volume: ${name} }`).join('\n')}
 `;
-
-const noImages = await whyNoImages();
 
 describe('a drill', () => {
   let cluster: TestCluster;
-  afterEach(() => cluster?.destroy());
+  afterAll(() => cluster?.destroy());
 
-  const begin = async (driver: 'btrfs' | 'reflink' | null): Promise<void> => {
+  beforeAll(async () => {
     cluster = await TestCluster.open();
-    await cluster.up(manifest(cluster, driver));
+    await cluster.up(manifest(cluster));
     const location = join(cluster.folder, 'work', 'fast');
     await mkdir(location);
     const user = await postgresOsUser();
@@ -44,26 +48,29 @@ describe('a drill', () => {
       cluster,
       'create table t (a int) tablespace fast; insert into t values (1), (2)',
     );
+  });
+
+  async function caughtUp(standby: string): Promise<void> {
     await expect
-      .poll(() => askMember(cluster, 'select count(*) from t', 's1').catch(String), WAIT)
+      .poll(() => askMember(cluster, 'select count(*) from t', standby).catch(String), WAIT)
       .toBe('2');
-  };
+  }
 
   test.skipIf(noImages !== null).each([
     ['btrfs', 'snapshot'],
     ['reflink', 'clone'],
   ] as const)('of a standby on %s uses a %s (needs root and disk images)', async (driver, how) => {
-    await begin(driver);
-    expect(await cluster.must('drill', 's1', '-c', 'select count(*) = 2 from t')).toMatchObject({
+    await caughtUp(driver);
+    expect(await cluster.must('drill', driver, '-c', 'select count(*) = 2 from t')).toMatchObject({
       passed: true,
       how,
       point: { timeline: 2 },
     });
-    expect(await readdir(join(cluster.folder, 'far', 'drill', 'main'))).toEqual(['s1']);
+    expect(await readdir(join(cluster.folder, driver, 'drill', 'main'))).toEqual([driver]);
   });
 
   test('is cleaned up after its agent was killed and restarted, and the next drill passes', async () => {
-    await begin(null);
+    await caughtUp('s1');
     const home = join(cluster.home, 'drill', 'h2', 'members', 'main', 's1');
     const drill = cluster.start(['drill', 's1', '-c', 'select pg_sleep(60)']);
     // Wait until the copy has been promoted, after which the drill runs its check.
