@@ -1,7 +1,7 @@
 /** Real drivers, shells and a browser connect to one cluster. The tests build on each other. */
 import { existsSync } from 'node:fs';
 import { readFile, symlink, writeFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { SHELLS } from '../src/cli/completion/scripts.ts';
 import type { RolePassword, Ways } from '../src/console/api/connect.ts';
@@ -17,7 +17,7 @@ import {
 import { ROOT } from './support/built.ts';
 import { TestCluster } from './support/cluster.ts';
 import { Script } from './support/console-actions.ts';
-import { shardedManifest, sharedManifest } from './support/manifest.ts';
+import { sharedManifest } from './support/manifest.ts';
 import { mustRun, runProgram } from './support/program.ts';
 import { completed, typeInto } from './support/terminal.ts';
 
@@ -278,27 +278,3 @@ describe('while the cluster is down', () => {
       expect(shown).not.toMatch(/error|agent/);
     });
 });
-
-test.skipIf(!HAS.psql)(
-  'a coordinator is verified, and the console keeps its passwords (needs PostgreSQL 15 and 18)',
-  async () => {
-    await cluster.destroy();
-    cluster = await TestCluster.open({
-      env: { PATH: `${dirname(PSQL[15])}:${process.env['PATH']}` },
-    });
-    work = join(cluster.folder, 'work');
-    await cluster.up(shardedManifest({ version: 18, firstPort: cluster.firstPort }));
-    await cluster.must('add', 'database', 'shop');
-    expect(await run(cluster.bin, 'psql', '-c', '\\! echo $PGSSLMODE')).toBe('verify-full');
-    await writeFile(join(work, 'ca.crt'), (await cluster.cli('ca')).stdout);
-    const uri = await cluster.uri('--user', 'shop', '--ca', 'ca.crt');
-    expect(await run('psql', uri, '-Atc', 'create table t (i int)', '-c', WHO)).toContain(
-      'shop/shop',
-    );
-    operator = await Script.open(cluster, 'operator');
-    expect((await operator.ask<Ways>('connect?group=dn1')).body.roles).toMatchObject([
-      { name: 'shop' },
-    ]);
-    expect((await passwordOf('shop')).body.message).toContain('in a sharded cluster');
-  },
-);

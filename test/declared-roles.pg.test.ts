@@ -3,43 +3,24 @@ import { existsSync } from 'node:fs';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
-import type { Drift } from '../src/control/observe/declared.ts';
-import { parseLsn } from '../src/system/lsn.ts';
 import { askMember } from './support/ask.ts';
 import { ROOT } from './support/built.ts';
-import { type CliResult, TestCluster } from './support/cluster.ts';
+import type { CliResult, TestCluster } from './support/cluster.ts';
 import { targetsOf } from './support/connect.ts';
-import { quorumManifest, shardedManifest } from './support/manifest.ts';
+import { DECLARED, FROM_FILE, openWithPassword, rolesOf, WAIT } from './support/declared-roles.ts';
+import { quorumManifest } from './support/manifest.ts';
 import { runProgram } from './support/program.ts';
 import { runAt } from './support/transfers.ts';
 
-const WAIT = { timeout: 150_000, interval: 300 };
 const PYTHON = '/usr/bin/python3';
 const hasDjango =
   existsSync(PYTHON) && (await runProgram(PYTHON, ['-c', 'import django, psycopg2'])).code === 0;
-const FROM_FILE = 'a pass\'word "from" 文件';
-const DECLARED = `    roles:
-      app: {}
-      reports: { password_file: reports.txt, settings: { statement_timeout: 5min } }
-    databases:
-      shop: { owner: app, extensions: [pg_trgm, pg_stat_statements], read: [reports] }
-`;
 
 let cluster: TestCluster;
 let manifest: string;
 
 const inWork = (name: string): string => join(cluster.folder, 'work', name);
-const uriOf = (user: string, db = 'shop', ...more: string[]): Promise<string> =>
-  cluster.uri('--user', user, '--db', db, ...more);
-const as = async (user: string, ...statements: string[]): Promise<unknown[][]> =>
-  runAt(await uriOf(user), ...statements);
-const drift = async (): Promise<string[]> =>
-  ((await cluster.must<{ drift?: Drift[] }>('status')).drift ?? []).map(({ message }) => message);
-
-async function open(): Promise<void> {
-  cluster = await TestCluster.open({ env: { PGORBIT_CLUSTER: 'test' } });
-  await writeFile(inWork('reports.txt'), `${FROM_FILE}\n`, { mode: 0o600 });
-}
+const { uriOf, as, drift } = rolesOf(() => cluster);
 
 async function upWith(text: string, ...options: string[]): Promise<CliResult> {
   await writeFile(inWork('other.yaml'), text);
@@ -62,10 +43,10 @@ async function expectRefusals(): Promise<void> {
 
 describe('a group with a router', () => {
   beforeAll(async () => {
-    await open();
-    const { firstPort, folder } = cluster;
+    cluster = await openWithPassword();
+    const { firstPort } = cluster;
     const settings = { log_statement: 'all', shared_preload_libraries: 'pg_stat_statements' };
-    manifest = `${quorumManifest({ version: 18, firstPort, settings, archive: join(folder, 'repo') })}\
+    manifest = `${quorumManifest({ version: 18, firstPort, settings })}\
     router: { rw: ${firstPort + 30}, ro: ${firstPort + 31}, split: ${firstPort + 32} }\n${DECLARED}`;
   });
   afterAll(() => cluster.destroy());
@@ -165,7 +146,9 @@ describe('a group with a router', () => {
       .replace('pg_trgm', 'pg_trgm, citext')
       .replace('app: {}', 'app: {}\n      jobs:');
     await writeFile(inWork('manifest.yaml'), manifest);
-    const { host } = (await cluster.status()).agents.find(({ state }) => state === 'leader')!;
+    const { host } = (await cluster.call('GET /v1/status', {})).agents.find(
+      ({ state }) => state === 'leader',
+    )!;
     const up = cluster.start(['up', 'manifest.yaml']);
     await expect.poll(() => ofSessions('*', 'relation'), WAIT).toBe('1');
     await up.stop('SIGKILL');
@@ -195,77 +178,5 @@ describe('a group with a router', () => {
     const words = ['statement: CREATE DATABASE', 'role-password-changed'];
     const secrets = ['SCRAM-SHA-256$4096', ...roles!.flatMap(({ passwords }) => passwords)];
     expect([...words, ...secrets].filter((one) => texts.includes(one))).toEqual(words);
-  });
-
-  test('after a restore, `uri` prints only a password that works', async () => {
-    const former = await uriOf('app');
-    await cluster.must('backup');
-    const at = (await askMember(cluster, 'select clock_timestamp()::text'))!;
-    await cluster.must('password', '--user', 'app', '--generate');
-    await cluster.must('add', 'database', 'late');
-    const [newest, late] = [await uriOf('app'), await uriOf('late', 'late')];
-    const end = parseLsn((await askMember(cluster, 'select pg_current_wal_flush_lsn()'))!);
-    await vi.waitUntil(
-      async () => parseLsn((await cluster.group()).archive?.lsn ?? '0/0') >= end,
-      WAIT,
-    );
-
-    await cluster.must(
-      'restore',
-      '--as',
-      'copy',
-      '--at',
-      at,
-      '--port',
-      String(cluster.firstPort + 25),
-    );
-    expect(await uriOf('app', 'shop', '--cluster', 'copy')).toContain('//app@');
-    await cluster.must('password', '--user', 'reports', '--generate', '--cluster', 'copy');
-    expect(await runAt(await uriOf('reports', 'shop', '--cluster', 'copy'), 'table notes')).toEqual(
-      [[1]],
-    );
-    await cluster.must('destroy', '--yes', '--cluster', 'copy');
-
-    await cluster.must('restore', '--in-place', '--yes', '--at', at);
-    await cluster.waitHealthy();
-    expect(await uriOf('app')).toBe(former);
-    await expect(uriOf('late')).rejects.toThrow('has no role "late"');
-    await expect
-      .poll(drift, WAIT)
-      .toEqual([
-        'role "app" does not have its newest password',
-        'role "late" is missing',
-        'database "late" is missing',
-      ]);
-    await cluster.must('up');
-    for (const uri of [newest, late])
-      await expect.poll(() => runAt(uri, 'select 1'), WAIT).toEqual([[1]]);
-  });
-});
-
-describe('a sharded cluster', () => {
-  beforeAll(open);
-  afterAll(() => cluster.destroy());
-
-  test('has them on all nodes, and repairs a single one', async () => {
-    const { firstPort } = cluster;
-    await cluster.up(
-      shardedManifest({ version: 18, firstPort }).replace('  dn1:', `${DECLARED}  dn1:`),
-    );
-    await as(
-      'app',
-      'create table t (id serial primary key, name text)',
-      "insert into t (name) select 'a' from generate_series(1, 20)",
-    );
-    const count = "select count(*)::int from t where name % 'a'";
-    expect(await as('reports', count)).toEqual([[20]]);
-    await expect(as('reports', 'delete from t')).rejects.toThrow('permission denied');
-    await expect.poll(drift, WAIT).toEqual([]);
-    await runAt(await cluster.uri('--member', 'd2'), 'drop role reports');
-    await expect.poll(drift, WAIT).toContain('role "reports" is missing');
-    await cluster.must('up');
-    await cluster.must('password', '--user', 'app', '--generate');
-    for (const role of ['app', 'reports'])
-      await expect.poll(() => as(role, count), WAIT).toEqual([[20]]);
   });
 });
