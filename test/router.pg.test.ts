@@ -30,8 +30,9 @@ afterAll(async () => {
 });
 
 type Endpoint = 'rw' | 'ro' | 'split';
-const uriOf = async (endpoint: Endpoint): Promise<string> =>
-  (await cluster.must<{ uri: string }>('uri', '--endpoint', endpoint)).uri;
+const uris: Partial<Record<Endpoint, Promise<string>>> = {};
+const uriOf = (endpoint: Endpoint): Promise<string> =>
+  (uris[endpoint] ??= cluster.uri('--endpoint', endpoint));
 const connect = async (endpoint: Endpoint): Promise<Client> => {
   const client = new Client({ connectionString: await uriOf(endpoint) });
   client.on('error', () => undefined);
