@@ -328,7 +328,7 @@ describe.skipIf(reason !== null)(
 
     beforeAll(async () => {
       cluster = await TestCluster.open();
-      base = sceneManifest(cluster, scene, { replicas: 1 });
+      base = sceneManifest(cluster, scene, { replicas: 1, hosts: 1 });
       await cluster.up(base);
     });
     afterAll(() => cluster?.destroy());
