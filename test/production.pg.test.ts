@@ -16,7 +16,8 @@ import { startNameServer } from './support/name-server.ts';
 const reason =
   (await whyNoLab()) ??
   ((await which('psql', process.env['PATH'] ?? '')) === null ? 'there is no psql' : null);
-const SOON = { timeout: 90_000, interval: 500 };
+/** Each attempt starts a command, which takes the processor from the agents. */
+const SOON = { timeout: 90_000, interval: 2_000 };
 
 async function must(machine: Machine, script: string) {
   const { code, stdout, stderr } = await machine.run(['sh', '-ec', script]);
