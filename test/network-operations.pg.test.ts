@@ -10,6 +10,7 @@ import { sendSignal } from '../src/system/proc.ts';
 import { which } from '../src/volume/command.ts';
 import { exportersIn, killExporters } from '../src/volume/network/exporter.ts';
 import { whyNoNetworkVolumes } from '../src/volume/testing/network.ts';
+import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { describeLeftovers } from './support/leftovers.ts';
 import { sharedManifest } from './support/manifest.ts';
@@ -29,20 +30,14 @@ const manifestOf = (cluster: TestCluster, more: { size?: string; storedOn?: stri
     ...more,
   });
 
-async function answer(cluster: TestCluster, sql: string, ...more: string[]): Promise<string> {
-  const { code, stdout, stderr } = await cluster.cli('sql', '-c', sql, ...more);
-  if (code !== 0) throw new Error(stderr);
-  return stdout.split('\n')[2]?.trim() ?? '';
-}
-
 describe.skipIf(whyNot !== null)(`a cluster on a network volume${skipped}`, () => {
   let cluster: TestCluster;
-  const count = (...more: string[]) => answer(cluster, 'select count(*) from t', ...more);
+  const count = (member?: string) => askMember(cluster, 'select count(*) from t', member);
   const images = () => readdir(join(cluster.volume, 'test', 'main'));
   beforeAll(async () => {
     cluster = await TestCluster.open();
     await cluster.up(manifestOf(cluster, { size: '1GB' }));
-    await cluster.must('sql', '-c', 'create table t as select generate_series(1, 1000) i');
+    await askMember(cluster, 'create table t as select generate_series(1, 1000) i');
   });
   afterAll(() => cluster.destroy());
 
@@ -103,7 +98,7 @@ describe.skipIf(whyNot !== null)(`a cluster on a network volume${skipped}`, () =
   it('takes a backup, has a standby, and reclones', async () => {
     await cluster.must('backup', '--to', join(cluster.folder, 'backups'));
     await cluster.must('add', 'standby', '--name', 's1', '--host', 'h1');
-    expect(await count('--member', 's1')).toBe('1001');
+    expect(await count('s1')).toBe('1001');
     await cluster.must('remove', 's1');
     await cluster.must('volume', 'reclaim', '--reclone');
     const [volume] = (await cluster.must<{ volumes: VolumeStatus[] }>('volume', 'du')).volumes;
@@ -116,25 +111,25 @@ describe.skipIf(whyNot !== null)(`a cluster on a network volume${skipped}`, () =
     const { uid, gid } = (await postgresOsUser())!;
     await mkdir(folder);
     await chown(folder, uid, gid);
-    await cluster.must('sql', '-c', `create tablespace s location '${folder}'`);
-    await cluster.must('sql', '-c', 'create table u tablespace s as table t');
+    await askMember(cluster, `create tablespace s location '${folder}'`);
+    await askMember(cluster, 'create table u tablespace s as table t');
     await cluster.must('scale', '--replicas', '2');
     expect((await cluster.member('n3')).host).not.toBe('h3');
-    expect(await answer(cluster, 'select count(*) from u', '--member', 'n3')).toBe('1001');
+    expect(await askMember(cluster, 'select count(*) from u', 'n3')).toBe('1001');
     await cluster.must('remove', 'n3');
     expect(await images()).toEqual(['n1', 'n2']);
   });
 
   it('gives a replica whose image is damaged a new one on request', async () => {
-    await cluster.must('sql', '-c', 'drop table u');
-    await cluster.must('sql', '-c', 'drop tablespace s');
+    await askMember(cluster, 'drop table u');
+    await askMember(cluster, 'drop tablespace s');
     await cluster.must('stop', 'n1');
     killExporters(join(agentDir(cluster.home, 'test', 'h3'), 'exports', 'main', 'n1'));
     await writeFile(join(cluster.volume, 'test/main/n1/disk.img'), 'no XFS', { flag: 'r+' });
     await cluster.cli('start', 'n1', '--timeout', '1s');
     await expect.poll(async () => (await cluster.member('n1')).error?.hint).toContain('reinit n1');
     await cluster.must('reinit', 'n1');
-    expect(await count('--member', 'n1')).toBe('1001');
+    expect(await count('n1')).toBe('1001');
     await expect.poll(images).toEqual(['n1', 'n2']);
   });
 
@@ -150,7 +145,7 @@ describe.skipIf(whyNot !== null)(`a cluster on a network volume${skipped}`, () =
       expect((await cluster.cli('switchover')).code).toBe(3);
       await cluster.must('promote', next, '--force', '--accept-loss');
       await cluster.waitHealthy();
-      expect(await count('--member', lost)).toBe('1001');
+      expect(await count(lost)).toBe('1001');
     }
   });
 
@@ -204,10 +199,10 @@ describe.skipIf(whyNot !== null)(`the first up of a network volume${skipped}`, (
     const cluster = await TestCluster.open();
     try {
       await cluster.up(manifestOf(cluster).replace('driver: auto', 'driver: copy'));
-      await cluster.must('sql', '-c', 'create table t as select generate_series(1, 1000) i');
+      await askMember(cluster, 'create table t as select generate_series(1, 1000) i');
       await cluster.kill('n1');
       await cluster.waitHealthy();
-      expect(await answer(cluster, 'select count(*) from t', '--member', 'n1')).toBe('1000');
+      expect(await askMember(cluster, 'select count(*) from t', 'n1')).toBe('1000');
       expect((await cluster.group()).primary).toBe('n2');
     } finally {
       await cluster.destroy();
