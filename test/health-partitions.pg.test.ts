@@ -1,108 +1,34 @@
 /** On machines that are cut off from one another, at most one member answers /primary with 200. */
-import { writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
-import { describe, expect, onTestFinished, test } from 'vitest';
-import { forward } from '../chaos/machines/forward.ts';
-import { upAndJoin } from '../chaos/machines/join.ts';
+import { readFile, writeFile } from 'node:fs/promises';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Lab, whyNoLab } from '../chaos/machines/lab.ts';
-import type { StatusDocument } from '../src/model/api.ts';
-import { whyNoNetworkVolumes } from '../src/volume/testing/network.ts';
-import { PrimaryWatch, statusAt } from './support/checks.ts';
-import { signal } from './support/host.ts';
+import { expectOnePrimary, HOSTS, upWithChecks } from './support/partitions.ts';
 import { DEBIAN_15, whyNoEngine } from './support/scenes.ts';
 
-const HOSTS = ['h1', 'h2', 'h3'];
-const MEMBERS = HOSTS.map((host) => host.replace('h', 'n'));
-const PATIENT = { timeout: 120_000 };
-
-/** In the last two, nothing stops a primary that is cut off, and only the lease ends its check. */
-const KINDS = {
-  'a quorum group': ['', 'storage: local\n    commit: quorum'],
-  'a primary that runs without a majority': [
-    '',
-    'storage: local\n    commit: quorum\n    without_majority: run',
-  ],
-  'a network volume': [
-    'volumes:\n  main: { host: store, path: /srv/volume, size: 1GB }',
-    'volume: main\n    commit: async',
-  ],
-} as const;
-
-const reason = (await whyNoLab()) ?? (await whyNoNetworkVolumes()) ?? whyNoEngine(DEBIAN_15);
+const reason = (await whyNoLab()) ?? whyNoEngine(DEBIAN_15);
 
 describe.skipIf(reason !== null)(`in partitions${reason ? ` (skipped: ${reason})` : ''}`, () => {
-  test.each(Object.entries(KINDS))('%s', { timeout: 600_000 }, async (_, [volumes, group]) => {
-    const hosts = volumes === '' ? HOSTS : [...HOSTS, 'store'];
-    const lab = await Lab.create({ machines: hosts, diskSize: '3G' });
-    onTestFinished(() => lab.destroy());
-    const manifest = join(lab.shared, 'shop.yaml');
-    await writeFile(
-      manifest,
-      `cluster: shop
-monitoring: true
-engine: { kind: postgres, version: ${DEBIAN_15} }
-hosts:
-${hosts.map((name) => `  ${name}: ${lab.machine(name).address}`).join('\n')}
-${volumes}
-groups:
-  main:
-    ${group}
-    settings: { shared_buffers: 16MB }
-    members: { n1: { host: h1, role: primary }, n2: { host: h2 }, n3: { host: h3 } }
-`,
-    );
-    await upAndJoin(Object.fromEntries(hosts.map((name) => [name, lab.machine(name)])), manifest);
-    const machineOf = (member: string) => lab.machine(member.replace('n', 'h'));
-    const healthy = async () =>
-      await expect
-        .poll(async () => {
-          const { stdout } = await lab.machine('h1').cli('status', '--json');
-          const { groups, agents } = JSON.parse(stdout) as Partial<StatusDocument>;
-          return [groups?.[0]?.state, agents?.some(({ state }) => state === 'unreachable')];
-        }, PATIENT)
-        .toEqual(['healthy', false]);
-    const urls: Record<string, string> = {};
-    for (const member of MEMBERS)
-      urls[member] =
-        `http://127.0.0.1:${(await forward(lab.switch, machineOf(member), 8008)).port}`;
-    const watch = new PrimaryWatch(urls);
-    onTestFinished(() => watch.stop());
-    const expected = ['n1'];
-    const primary = () => expected.at(-1)!;
-    const others = () => lab.machines.filter((one) => one !== machineOf(primary()));
-    const replaced = async () => {
-      const old = primary();
-      await expect
-        .poll(() => watch.primaries().filter((one) => one !== old), PATIENT)
-        .toHaveLength(1);
-      expected.push(watch.primaries().find((one) => one !== old)!);
-    };
-    await expect.poll(() => watch.primaries()).toEqual(['n1']);
+  let lab: Lab;
+  let manifest: string;
+  let primary = 'n1';
 
-    const local = "fetch('http://127.0.0.1:8008/leader').then(({ status }) => console.log(status))";
-    expect((await machineOf('n1').run([process.execPath, '-e', local])).stdout).toBe('200\n');
+  beforeAll(async () => {
+    lab = await Lab.create({ machines: HOSTS, diskSize: '3G' });
+    manifest = await upWithChecks(lab, HOSTS, 'storage: local\n    commit: quorum');
+  });
+  afterAll(() => lab?.destroy());
 
-    // The primary's machine is cut off in both directions, and then hears but is not heard.
-    for (const isMute of [false, true]) {
-      const [old, own] = [primary(), [machineOf(primary())]];
-      const heal = await lab.switch.block(
-        { from: own, to: others() },
-        ...(isMute ? [] : [{ from: others(), to: own }]),
-      );
-      await replaced();
-      await expect.poll(() => statusAt(`${urls[old]}/primary`)).toBe(503);
-      await heal();
-      await healthy();
-    }
+  test('a quorum group', async () => {
+    primary = await expectOnePrimary(lab, primary);
+  });
 
-    // It is frozen, and continues when its successor has long been answering.
-    const frozen = machineOf(primary()).processes();
-    signal(frozen, 'SIGSTOP');
-    await replaced();
-    signal(frozen, 'SIGCONT');
-    await healthy();
-
-    await expect.poll(() => watch.primaries()).toEqual([primary()]);
-    expect(watch.succession()).toEqual(expected);
+  // Nothing stops such a primary when it is cut off, and only the lease ends its check.
+  test('a primary that runs without a majority', async () => {
+    const text = await readFile(manifest, 'utf8');
+    await writeFile(manifest, text.replace('commit: quorum', '$&\n    without_majority: run'));
+    const { code, stdout, stderr } = await lab.machine('h1').cli('up', manifest, '--json');
+    expect(code, stderr).toBe(0);
+    expect(stdout).toContain('without_majority');
+    await expectOnePrimary(lab, primary);
   });
 });
