@@ -79,4 +79,9 @@ groups:
     expect(await cluster.pids()).toEqual(pids);
     await expectWhole(15);
   });
+
+  test('upgrades the same indexes in a libc database without --will-reindex', async () => {
+    await cluster.must(...UPGRADE);
+    await expectWhole(18);
+  });
 });
