@@ -2,7 +2,7 @@
 import { join, relative } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
 import { defineConfig } from 'vitest/config';
-import { BaseSequencer, startVitest, type TestSpecification } from 'vitest/node';
+import { BaseSequencer, startVitest, type Reporter, type TestSpecification } from 'vitest/node';
 import { ROOT } from '../support/built.ts';
 import { readChange } from './change.ts';
 import { readDurations, recordDurations, shardsOf, slowestFirst } from './durations.ts';
@@ -23,6 +23,21 @@ interface Options {
 }
 
 const RESULTS = resultsFile('long');
+
+/** Vitest prints errors only at the end, which may be an hour away. */
+const FAILURES_AT_ONCE: Reporter = {
+  onTestModuleEnd(module) {
+    const errors = [
+      ...[module, ...module.children.allSuites()].flatMap((suite) => suite.errors()),
+      ...[...module.children.allTests('failed')].flatMap((test) => test.result().errors ?? []),
+    ];
+    // Later failures are usually consequences of the first.
+    for (const { stack, message, diff } of errors.slice(0, 1))
+      console.log(
+        `First failure in ${relative(ROOT, module.moduleId)}: ${stack ?? message}\n${String(diff ?? '')}`,
+      );
+  },
+};
 
 const atLeast = (least: number, pattern: RegExp) => (text: string) => {
   if (pattern.test(text) && Number(text) >= least) return Number(text);
@@ -69,7 +84,12 @@ async function run(
     root: ROOT,
     watch: false,
     globalSetup: join(ROOT, 'test/support/global-setup.ts'),
-    reporters: ['default', SKIPPED, recording(RESULTS, (file) => !left.has(file))],
+    reporters: [
+      'default',
+      FAILURES_AT_ONCE,
+      SKIPPED,
+      recording(RESULTS, (file) => !left.has(file)),
+    ],
     projects: [
       project('first', first, 1, 1),
       project('long', together, jobs, 2),
