@@ -2,13 +2,16 @@
 import { createInterface } from 'node:readline/promises';
 import { PgorbitError } from '../system/errors.ts';
 import type { Context } from './context.ts';
+import { escapeControls } from './terminal.ts';
 
 export async function askUser({ stdin, signal }: Context, question: string): Promise<string> {
   const prompt = createInterface({ input: stdin, output: process.stderr });
   // Ctrl-C and Ctrl-D close the prompt, and leave the question without an answer.
   const closed = new Promise<string>((resolve) => prompt.once('close', () => resolve('')));
   try {
-    return (await Promise.race([closed, prompt.question(question, { signal })])).trim();
+    return (
+      await Promise.race([closed, prompt.question(escapeControls(question), { signal })])
+    ).trim();
   } finally {
     prompt.close();
   }

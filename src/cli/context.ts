@@ -6,8 +6,9 @@ import { Output } from './output.ts';
 import { renderEventLine } from './print/events.ts';
 import { renderInvitation } from './print/hosts.ts';
 import { PLAIN, styleFor, type Style } from './print/style.ts';
-import { everyTenth, type Sink, TerminalProgress } from './progress.ts';
+import { everyTenth, TerminalProgress } from './progress.ts';
 import { parseSpan } from './quantities.ts';
+import type { Sink } from './terminal.ts';
 import type { Watchdog } from './watchdog.ts';
 
 export interface CommonOptions {

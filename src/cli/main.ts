@@ -4,6 +4,7 @@
 import { Interrupted } from '../common/control.ts';
 import { COMMANDS } from './commands/index.ts';
 import { INTERRUPTED, runCommandLine } from './program.ts';
+import { guarded } from './terminal.ts';
 import { guardSearchPaths } from '../system/paths/search-path.ts';
 import { useOwnUmask } from '../system/umask.ts';
 
@@ -33,8 +34,9 @@ export async function main(): Promise<void> {
     env: process.env,
     cwd: process.cwd(),
     stdin: process.stdin,
-    stdout: process.stdout,
-    stderr: process.stderr,
+    // Programs get values as they are, such as the rows of `pgorbit sql`.
+    stdout: guarded(process.stdout, process.stdout.isTTY === true),
+    stderr: guarded(process.stderr, true),
     signal: interrupt.signal,
   });
   // Exit as soon as the output is written, without waiting for connections that are still closing.

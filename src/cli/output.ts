@@ -1,7 +1,7 @@
 /** Writes standard output: text for people, or with `--json` exactly one JSON document. */
 import { type ErrorReport, PgorbitError } from '../system/errors.ts';
 import type { Style } from './print/style.ts';
-import type { Sink } from './progress.ts';
+import type { Sink } from './terminal.ts';
 
 export class Output {
   readonly json: boolean;
@@ -37,8 +37,8 @@ export class Output {
     this.#written = true;
     // JSON allows these control characters as they are, but terminals act on them.
     const text = JSON.stringify(value, null, 2).replaceAll(
-      /[\u007f-\u009f]/g,
-      (one) => `\\u00${one.charCodeAt(0).toString(16)}`,
+      /[\u007f-\u009f\u202a-\u202e\u2066-\u2069]/g,
+      (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, '0')}`,
     );
     this.#sink.write(`${text}\n`);
   }

@@ -4,13 +4,8 @@
  */
 import type { News, Progress } from '../common/control.ts';
 import { PLAIN, type Style } from './print/style.ts';
+import { CSI, type Sink } from './terminal.ts';
 import { formatMs } from '../common/units.ts';
-
-export interface Sink {
-  write(text: string): unknown;
-  isTTY?: boolean;
-  columns?: number;
-}
 
 export interface ProgressOptions {
   sink: Sink;
@@ -29,6 +24,7 @@ export interface ProgressOptions {
 /** The minimum interval between two lines from detail() if the output is not a terminal. */
 const DETAIL_MS = 10_000;
 
+const ERASE_LINE = `${CSI}1G${CSI}2K`;
 const FRAMES = ['⠋', '⠙', '⠹', '⠸', '⠼', '⠴', '⠦', '⠧', '⠇', '⠏'];
 
 export class TerminalProgress implements Progress {
@@ -133,13 +129,13 @@ export class TerminalProgress implements Progress {
     const width = (this.#options.sink.columns ?? 80) - 10;
     const took = this.#options.now() - step.from;
     this.#options.sink.write(
-      `\r\u001b[2K${text.slice(0, Math.max(20, width))} ${this.style.dim(took >= 1000 ? formatMs(took) : '')}`,
+      `${ERASE_LINE}${text.slice(0, Math.max(20, width))} ${this.style.dim(took >= 1000 ? formatMs(took) : '')}`,
     );
     this.#drawn = true;
   }
 
   #erase(): void {
-    if (this.#drawn) this.#options.sink.write('\r\u001b[2K');
+    if (this.#drawn) this.#options.sink.write(ERASE_LINE);
     this.#drawn = false;
   }
 

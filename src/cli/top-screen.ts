@@ -5,6 +5,7 @@ import { sleep } from '../system/lifecycle.ts';
 import { printable } from '../system/printable.ts';
 import type { Context } from './context.ts';
 import { clipped, PARTS, renderTop, type TopLayout } from './print/top.ts';
+import { redraw } from './terminal.ts';
 
 const EVERY_MS = 2_000;
 const KEYS = 'q quit  space pause  s sort  1 locks 2 sessions 3 statements 4 databases 0 all';
@@ -35,7 +36,7 @@ export async function showLive(
         ? style.dim(clipped(KEYS, width))
         : style.red(clipped(`Not up to date: ${printable(failure)}`, width));
     const lines = [...renderTop(top, style, { ...layout, width, height }), foot];
-    out.text(`\u001b[H${lines.map((line) => `${line}\u001b[K\n`).join('')}\u001b[J`);
+    out.text(redraw(`${lines.join('\n')}\n`));
   };
   const press = (keys: Buffer): void => {
     // Function keys send digits, too.

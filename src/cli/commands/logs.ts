@@ -5,6 +5,7 @@ import { chooseClientGroup, chooseMember, groupAmong } from '../../decide/cluste
 import { findRouter } from '../../decide/cluster/routers.ts';
 import type { Cluster } from '../../common/client/cluster.ts';
 import type { GroupStatus } from '../../model/api.ts';
+import { escapeControls } from '../terminal.ts';
 import { parseCount } from '../quantities.ts';
 import { withClusterToRead } from '../../control/observe/host-view.ts';
 
@@ -16,8 +17,11 @@ interface Options {
 
 const POLL_MS = 300;
 
-/** A power cut can leave zeros in a log, for which grep would take the output for binary data. */
-const withoutZeros = (text: string): string => text.replaceAll('\0', '');
+/**
+ * Logs often reach a terminal through grep. A power cut can leave zeros in them, for which grep would
+ * take the output for binary data.
+ */
+const readable = (text: string): string => escapeControls(text.replaceAll('\0', ''));
 
 export const define: Define = (command) => {
   command
@@ -40,13 +44,13 @@ export const define: Define = (command) => {
       if (member === undefined && context.out.isTerminal)
         context.progress.note(`the log of the primary, ${whose.member}`);
       let chunk = await read({ offset: '-1', lines });
-      context.out.text(withoutZeros(chunk.text));
+      context.out.text(readable(chunk.text));
       context.out.document({ ...whose, ...chunk });
       while (options.follow === true && !context.signal.aborted) {
         await sleep(POLL_MS, context.signal);
         if (context.signal.aborted) break;
         chunk = await read({ offset: String(chunk.offset), lines });
-        context.out.text(withoutZeros(chunk.text));
+        context.out.text(readable(chunk.text));
       }
     });
   });

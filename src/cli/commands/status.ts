@@ -7,6 +7,7 @@ import { sleep } from '../../system/lifecycle.ts';
 import type { Define } from '../command.ts';
 import type { Context } from '../context.ts';
 import { describeDrift, readDrift } from '../../control/observe/declared.ts';
+import { redraw } from '../terminal.ts';
 import { renderStatus } from '../print/status.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import { type DatanodeLoad, measureDatanodes } from '../../control/shards/load.ts';
@@ -85,8 +86,7 @@ async function look(
 async function watch(context: Context, cluster: Cluster): Promise<void> {
   while (!context.signal.aborted) {
     const { text } = await look(context, cluster);
-    // To avoid flicker, the text is overwritten line by line instead of clearing the screen first.
-    context.out.text(`\u001b[H${text.replaceAll('\n', '\u001b[K\n')}\u001b[J`);
+    context.out.text(redraw(text));
     await sleep(REDRAW_MS, context.signal);
   }
 }

@@ -2,6 +2,8 @@
  * Text styles for terminals. They are disabled by NO_COLOR (no-color.org) and if the output is not
  * a terminal, and enabled by FORCE_COLOR.
  */
+import { CSI } from '../terminal.ts';
+
 export interface Style {
   bold(text: string): string;
   dim(text: string): string;
@@ -14,7 +16,7 @@ const plain = (text: string): string => text;
 const code =
   (on: number, off: number) =>
   (text: string): string =>
-    `\u001b[${on}m${text}\u001b[${off}m`;
+    `${CSI}${on}m${text}${CSI}${off}m`;
 
 export const PLAIN: Style = { bold: plain, dim: plain, red: plain, green: plain, yellow: plain };
 export const COLOUR: Style = {
