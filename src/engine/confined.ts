@@ -7,38 +7,112 @@
  * "security-restricted operation", which is how ANALYZE evaluates the expressions of an index. So
  * the statement is run by such an expression, on a table of that role with a single row.
  *
- * Set `pgorbit.path` to its search path, and call pg_temp.confined(). A routine that the statement
+ * Set `pgorbit.path` to its search path, and call confined(). A routine that the statement
  * left in pg_temp could be a better match for the session's later calls, so that is an error.
  */
-export const CONFINED = `
-create sequence pg_temp.runs; grant usage on pg_temp.runs to public;
-create function pg_temp.on_path(statement text) returns void language plpgsql set search_path = pg_catalog, pg_temp as $$ begin
+const confine = (prefix: string): string => `
+create sequence ${prefix}runs; grant usage on ${prefix}runs to public;
+create function ${prefix}on_path(statement text) returns void language plpgsql set search_path = pg_catalog, pg_temp as $$ begin
   perform set_config('search_path', current_setting('pgorbit.path'), true);
   execute statement;
 end $$;
-create function pg_temp.run_statement(who text) returns int language plpgsql as $$ begin
+create function ${prefix}run_statement(who text) returns int language plpgsql as $$ begin
   if current_setting('pgorbit.statement') = '' then return 0; end if;
   if current_user <> who or who <> current_setting('pgorbit.role') then raise 'the role has changed'; end if;
-  perform nextval('pg_temp.runs');
-  perform pg_temp.on_path(current_setting('pgorbit.statement'));
+  perform nextval('${prefix}runs');
+  perform ${prefix}on_path(current_setting('pgorbit.statement'));
   return 0;
 end $$;
-create function pg_temp.indexed(who text) returns int immutable language plpgsql as
-  $$ begin return pg_temp.run_statement(who); end $$;
-grant execute on function pg_temp.on_path, pg_temp.run_statement, pg_temp.indexed to public;
+create function ${prefix}indexed(who text) returns int immutable language plpgsql as
+  $$ begin return ${prefix}run_statement(who); end $$;
+grant execute on function ${prefix}on_path, ${prefix}run_statement, ${prefix}indexed to public;
 
-create procedure pg_temp.confined(who text, statement text) language plpgsql as $$
-declare cell text := 'pg_temp.role_' || quote_ident(who)::regrole::oid; earlier int8 := nextval('pg_temp.runs');
+create procedure ${prefix}confined(who text, statement text) language plpgsql as $$
+declare cell text := '${prefix}role_' || quote_ident(who)::regrole::oid; earlier int8 := nextval('${prefix}runs');
 begin
   if to_regclass(cell) is null then
     perform set_config('pgorbit.statement', '', true);
     execute format('create table %1$s as select %2$L::text as who;
-      create index on %1$s (pg_temp.indexed(who)); alter table %1$s owner to %2$I', cell, who);
+      create index on %1$s (${prefix}indexed(who)); alter table %1$s owner to %2$I', cell, who);
   end if;
   perform set_config('pgorbit.statement', statement, true), set_config('pgorbit.role', who, true);
   execute 'analyze ' || cell;
-  if currval('pg_temp.runs') <> earlier + 1 then raise 'the statement has not run exactly once'; end if;
+  if currval('${prefix}runs') <> earlier + 1 then raise 'the statement has not run exactly once'; end if;
   perform from pg_depend where refclassid = 'pg_namespace'::regclass and refobjid = pg_my_temp_schema() and classid = 'pg_proc'::regclass
     and (select pg_get_userbyid(proowner) from pg_proc where oid = objid) <> current_user;
   if found then raise 'code of role % has created a temporary routine', who; end if;
 end $$`;
+
+/**
+ * The search path of a role's sessions in this database, followed by the array `more`. `condition`
+ * chooses among these schemas, each of which is `n`.
+ */
+export const pathOf = (role: string, more: string, condition: string): string => String.raw`(
+  select concat_ws(', ', 'pg_catalog', string_agg(quote_ident(nspname), ', ' order by place), 'pg_temp')
+  from unnest(array(select (regexp_matches(coalesce((
+      select substr(setting, 13) from pg_db_role_setting, unnest(setconfig) setting
+      where starts_with(setting, 'search_path=') and setrole in (0, ${role})
+        and setdatabase in (0, (select oid from pg_database where datname = current_database()))
+      order by setrole = 0, setdatabase = 0 limit 1), '"$user", public'), '(?:"[^"]*")+|[^,\s]+', 'g'))[1]) || ${more})
+    with ordinality listed(name, place)
+  join pg_namespace n on quote_ident(nspname) = case name when '"$user"' then ${role}::regrole::text else name end
+  where nspname !~ '^pg_' and ${condition})`;
+
+export const DATABASE_OWNER = '(select datdba from pg_database where datname = current_database())';
+
+/** Whoever has a function or an operator on the path, or can create one, can act as the role. */
+const IS_TRUSTED = `not exists (select from (
+    select nspowner union select grantee from aclexplode(nspacl) where privilege_type = 'CREATE' union
+    select proowner from pg_proc where pronamespace = n.oid union select oprowner from pg_operator where oprnamespace = n.oid) author(id)
+  where not pg_has_role(case id when 'pg_database_owner'::regrole then ${DATABASE_OWNER} else id end, who, 'member'))`;
+
+/** The loans of an object name the schemas of all that it needs. */
+const pathFor = (prefix: string, condition: string): string => `
+create function ${prefix}path_for(role_name text, loans text) returns text language plpgsql as $body$
+declare who oid := quote_ident(role_name)::regrole;
+begin
+  return ${pathOf('who', "array(select distinct one->>2 from json_array_elements(loans::json) one where one->>1 = 'schema')", condition)};
+end $body$`;
+
+/** A role may own what it could not create. It then gets the privileges for that one statement. */
+const asRole = (prefix: string): string => `
+create procedure ${prefix}as_role(who text, statement text, loans text) language plpgsql as $$
+declare loan record; has boolean; back text := '';
+begin
+  perform set_config('pgorbit.path', ${prefix}path_for(who, loans), true);
+  if (select rolsuper from pg_roles where rolname = who) then perform ${prefix}on_path(statement); return; end if;
+  begin
+    call ${prefix}confined(who, statement);
+  exception when insufficient_privilege then
+    for loan in select one->>0 as privilege, one->>1 as kind, one->>2 as name from json_array_elements(loans::json) one loop
+      execute format('select has_%s_privilege($1::name, $2, $3)',
+          case loan.privilege when 'references' then 'any_column' else loan.kind end) into has
+        using who, case when loan.kind in ('schema', 'tablespace') then (parse_ident(loan.name))[1] else loan.name end, loan.privilege;
+      continue when has;
+      execute format('grant %s on %s %s to %I', loan.privilege, loan.kind, loan.name, who);
+      back := back || format('revoke %s on %s %s from %I;', loan.privilege, loan.kind, loan.name, who);
+    end loop;
+    if back = '' then raise; end if;
+    call ${prefix}confined(who, statement);
+    execute back;
+  end;
+end $$`;
+
+/**
+ * Creates confined(), path_for() and as_role().
+ * @param prefix a schema, and the beginning of their names in it
+ * @param path whether an ordinary role gets its whole search path, or only the schemas that it controls
+ */
+export const confinedRoutines = (prefix: string, path: 'whole' | 'trusted'): string =>
+  [
+    confine(prefix),
+    pathFor(
+      prefix,
+      path === 'trusted'
+        ? IS_TRUSTED
+        : `(not (select rolsuper from pg_roles where oid = who) or ${IS_TRUSTED})`,
+    ),
+    asRole(prefix),
+  ].join(';');
+
+export const CONFINED = confinedRoutines('pg_temp.', 'trusted');

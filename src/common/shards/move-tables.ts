@@ -13,7 +13,7 @@ const TRANSIENT = new Set(['40P01', '40001']);
 const ATTEMPTS = 10;
 const PROGRESS_MS = 1_000;
 const COPYING = `
-select relid::regclass::text as name, tuples_processed::text as rows from pg_catalog.pg_stat_progress_copy
+select tuples_processed::text as rows from pg_catalog.pg_stat_progress_copy
 where command = 'COPY FROM' and datname = current_database()`;
 
 export const movesOf = (
@@ -24,6 +24,9 @@ export const movesOf = (
     .filter(({ hasParent }) => !hasParent)
     .map(({ database, name, nodes }) => ({ database, table: name, from: nodes, to: target(nodes) }))
     .filter(({ from, to }) => from.join() !== to.join());
+
+const statementOf = ({ table, to }: Move): string =>
+  `alter table ${table} to node (${to.map(quoteIdent).join(', ')})`;
 
 export async function moveTables(
   mover: Mover,
@@ -54,7 +57,7 @@ export async function moveTables(
           'operation-failed',
           `table ${table} of database ${database} could not be moved: ${(cause as Error).message}`,
           {
-            hint: 'no row is lost; repeat the command to continue with this table',
+            hint: `no row is lost; repeat the command to continue with this table, or let its owner run: ${statementOf(move)}`,
             cause,
           },
         );
@@ -66,8 +69,9 @@ async function moveTable(
   { progress, signal, timeoutMs }: Mover,
   servers: ShardServers,
   gtm: string,
-  { database, table, to }: Move,
+  move: Move,
 ): Promise<void> {
+  const { database, to } = move;
   signal.throwIfAborted();
   const sql = servers.coordinator(gtm)(database);
   const targets = to.map((node) => servers.primary(node)(database));
@@ -78,13 +82,11 @@ async function moveTable(
     // The coordinator rolls the move back when its client is gone.
     if (signal.aborted) return sql.close();
     for (const [i, target] of targets.entries())
-      for (const { name, rows } of await target.query<{ name: string; rows: string }>(COPYING))
-        progress.detail(`copying ${name} to ${to[i]}: ${rows} rows`);
+      for (const { rows } of await target.query<{ rows: string }>(COPYING))
+        progress.detail(`copying to ${to[i]}: ${rows} rows`);
   });
   try {
-    await sql.query(`alter table ${table} to node (${to.map(quoteIdent).join(', ')})`, [], {
-      timeoutMs,
-    });
+    await sql.query(statementOf(move), [], { timeoutMs });
   } finally {
     await life.stop();
     await Promise.all([sql, ...targets].map((one) => one.close()));

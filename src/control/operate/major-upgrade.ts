@@ -189,6 +189,9 @@ async function check(
   engine: EngineSpec,
   { willReindex = false }: MajorOptions,
 ): Promise<void> {
+  control.progress.note(
+    'pg_upgrade and the updates of extensions run as a superuser, and can call the functions of any role (docs/security.md#major-upgrades)',
+  );
   control.progress.step(`check the hosts of group ${name}`);
   const { agent } = await fetchLogins(control, cluster);
   const primary = members.find(({ role }) => role === 'primary')!;

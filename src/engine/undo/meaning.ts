@@ -4,42 +4,13 @@
  * functions need a search path, too. So objects are created with one, and are checked afterwards.
  */
 import type { Undone } from '../../model/mistake.ts';
+import { DATABASE_OWNER, pathOf } from '../confined.ts';
 import { FIRST_OID } from '../privileged.ts';
 import { quoteLiteral } from '../quote.ts';
 import type { Recipe } from './recipes/recipe.ts';
 import type { Session } from './session.ts';
 
-/**
- * The search path of a role's sessions in this database, followed by the array `more`. `condition`
- * chooses among these schemas, each of which is `n`.
- */
-const pathOf = (role: string, more: string, condition: string): string => String.raw`(
-  select concat_ws(', ', 'pg_catalog', string_agg(quote_ident(nspname), ', ' order by place), 'pg_temp')
-  from unnest(array(select (regexp_matches(coalesce((
-      select substr(setting, 13) from pg_db_role_setting, unnest(setconfig) setting
-      where starts_with(setting, 'search_path=') and setrole in (0, ${role})
-        and setdatabase in (0, (select oid from pg_database where datname = current_database()))
-      order by setrole = 0, setdatabase = 0 limit 1), '"$user", public'), '(?:"[^"]*")+|[^,\s]+', 'g'))[1]) || ${more})
-    with ordinality listed(name, place)
-  join pg_namespace n on quote_ident(nspname) = case name when '"$user"' then ${role}::regrole::text else name end
-  where nspname !~ '^pg_' and ${condition})`;
-
-const DATABASE_OWNER = '(select datdba from pg_database where datname = current_database())';
-
-/** Whoever has a function or an operator on the path, or can create one, can act as the role. */
-const IS_TRUSTED = `not exists (select from (
-    select nspowner union select grantee from aclexplode(nspacl) where privilege_type = 'CREATE' union
-    select proowner from pg_proc where pronamespace = n.oid union select oprowner from pg_operator where oprnamespace = n.oid) author(id)
-  where not pg_has_role(case id when 'pg_database_owner'::regrole then ${DATABASE_OWNER} else id end, who, 'member'))`;
-
-/** The loans of an object name the schemas of all that it needs. */
 export const MEANING_ROUTINES = `
-create function pg_temp.path_for(role_name text, loans text) returns text language plpgsql as $body$
-declare who oid := quote_ident(role_name)::regrole;
-begin
-  return ${pathOf('who', "array(select distinct one->>2 from json_array_elements(loans::json) one where one->>1 = 'schema')", IS_TRUSTED)};
-end $body$;
-
 create procedure pg_temp.require_calls(query text, kind text, names text, args text, former text) language plpgsql as $$
 declare present text;
 begin

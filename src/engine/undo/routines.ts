@@ -6,30 +6,6 @@ import { CONFINED } from '../confined.ts';
 import { quoteLiteral } from '../quote.ts';
 import { MEANING_ROUTINES } from './meaning.ts';
 
-/** A role may own what it could not create. It then gets the privileges for that one statement. */
-const AS_ROLE = `
-create procedure pg_temp.as_role(who text, statement text, loans text) language plpgsql as $$
-declare loan record; has boolean; back text := '';
-begin
-  perform set_config('pgorbit.path', pg_temp.path_for(who, loans), true);
-  if (select rolsuper from pg_roles where rolname = who) then perform pg_temp.on_path(statement); return; end if;
-  begin
-    call pg_temp.confined(who, statement);
-  exception when insufficient_privilege then
-    for loan in select one->>0 as privilege, one->>1 as kind, one->>2 as name from json_array_elements(loans::json) one loop
-      execute format('select has_%s_privilege($1::name, $2, $3)',
-          case loan.privilege when 'references' then 'any_column' else loan.kind end) into has
-        using who, case when loan.kind in ('schema', 'tablespace') then (parse_ident(loan.name))[1] else loan.name end, loan.privilege;
-      continue when has;
-      execute format('grant %s on %s %s to %I', loan.privilege, loan.kind, loan.name, who);
-      back := back || format('revoke %s on %s %s from %I;', loan.privilege, loan.kind, loan.name, who);
-    end loop;
-    if back = '' then raise; end if;
-    call pg_temp.confined(who, statement);
-    execute back;
-  end;
-end $$`;
-
 /**
  * Gives a new object exactly this list of privileges, with its order and grantors. REVOKE and GRANT
  * only keep pg_shdepend right. A newer version of an extension may lack the object.
@@ -59,7 +35,24 @@ exception
   when syntax_error_or_access_rule_violation or invalid_schema_name or invalid_parameter_value then return false;
 end $$`;
 
-export const ROUTINES = [MEANING_ROUTINES, CONFINED, AS_ROLE, SET_ACL, IS_TAKEN].join(';');
+/**
+ * The owner of the referring table adds and validates a foreign key. Adding it evaluates the partition
+ * keys of the other table, and validating it also that table's indexes and statistics.
+ */
+const REQUIRE_SAFE_KEY = `
+create procedure pg_temp.require_safe_key(referring text, referred text, validates text, statement text) language plpgsql as $$
+declare other name;
+begin
+  select rolname into other from pg_class c join pg_roles r on r.oid = relowner
+  where c.oid in (select referred::regclass union select relid from pg_partition_tree(referred::regclass)
+      union select relid from pg_partition_ancestors(referred::regclass))
+    and not rolsuper and (validates::bool or exists (select from pg_partitioned_table where partrelid = c.oid and partexprs is not null));
+  if found and (select rolsuper from pg_class c join pg_roles r on r.oid = relowner where c.oid = referring::regclass) then
+    raise 'it could run code of role % as a superuser. If you trust that role, run: %', other, statement;
+  end if;
+end $$`;
+
+export const ROUTINES = [MEANING_ROUTINES, CONFINED, SET_ACL, IS_TAKEN, REQUIRE_SAFE_KEY].join(';');
 
 /** A privilege, the kind of an object, and its name as in SQL. */
 export type Loan = [privilege: string, kind: string, name: string];

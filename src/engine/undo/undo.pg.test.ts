@@ -68,6 +68,30 @@ function droppedTables(scenes: Scenes, major: number): void {
     );
   });
 
+  const audited = scenes.add(
+    'audited',
+    `create role seller; create table customers (id int primary key); insert into customers values (1);
+    create table audit (customer int references customers); insert into audit values (1);
+    create table log (customer int references customers); alter table customers owner to seller`,
+  );
+  test("a superuser's foreign key is not validated against an ordinary role's table", async () => {
+    const mistake = await audited.mistake(
+      'drop table customers, log cascade',
+      ['drop-table', 'customers'],
+      ['drop-table', 'log'],
+    );
+    const { missing } = await audited.undo(mistake);
+    expect(missing.map(({ reason }) => reason).sort()).toEqual(
+      ['audit', 'log'].map(
+        (table) =>
+          `it could run code of role seller as a superuser. If you trust that role, run: alter table public.${table} validate constraint ${table}_customer_fkey`,
+      ),
+    );
+    expect(await audited.run("select convalidated from pg_constraint where contype = 'f'")).toEqual(
+      ['f', 'f'],
+    );
+  });
+
   const parted = (name: string): string =>
     `create table ${name} (n int primary key) partition by list (n); create table part partition of ${name} default`;
   const taken = scenes.add('taken', `${parted('t')}; insert into t values (1)`);

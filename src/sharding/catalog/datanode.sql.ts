@@ -10,6 +10,8 @@ import { SET_UP_STAND_INS } from './stand-ins.sql.ts';
  * (pgxc_map). This setting tells a datanode which version the session's statements are routed by.
  */
 export const MAP_SETTING = 'pgorbit.map';
+/** The OIDs of more tables whose rows ALTER TABLE … TO NODE puts in their places, as an array. */
+export const REPAIR_SETTING = 'pgorbit.repair';
 export const OLD_MAP = 'could not serialize access because the rows of a table have been moved';
 
 const PLPGSQL = 'language plpgsql set search_path = pg_catalog, pg_temp';
@@ -60,6 +62,34 @@ begin
 end $$;`;
 
 /**
+ * A WITH query `actions`, with the clauses of ALTER TABLE for pgxc_suspend() and those that undo them.
+ * In the order of `after`, the foreign keys are checked before row security returns.
+ */
+export const suspendActions = (tables: string): string => `
+  with recursive keys(id) as (
+    select oid from pg_constraint where contype = 'f' and (conrelid = any (${tables}) or confrelid = any (${tables}))
+    union select conparentid from pg_constraint join keys on oid = id
+  ), actions(relation, before, after) as (
+    select conrelid, format('drop constraint %I', conname), format('add constraint %I %s', conname, pg_get_constraintdef(oid))
+    from pg_constraint join keys on oid = id where conparentid = 0
+    union all
+    select conrelid, format('drop constraint %I', conname), format('add constraint %I %s', conname, pg_get_constraintdef(oid))
+    from pg_constraint where conrelid = any (${tables}) and contype in ('c', 'n') and not convalidated and coninhcount = 0
+    union all
+    select oid, 'disable ' || what, 'enable ' || case mode when 'A' then 'always ' when 'R' then 'replica ' else '' end || what
+    from pg_class join (
+      select tgrelid, format('trigger %I', tgname), tgenabled from pg_trigger
+      where not tgisinternal and not starts_with(tgname, 'pgxc_')
+      union all select ev_class, format('rule %I', rulename), ev_enabled from pg_rewrite
+    ) as reactions(oid, what, mode) using (oid)
+    where oid = any (${tables}) and relkind = 'r' and mode <> 'D'
+    union all
+    select oid, 'no force row level security', 'force row level security'
+    from pg_class where relforcerowsecurity and (oid = any (${tables}) or pg_has_role(relowner, 'usage')
+      and oid in (select unnest(array[conrelid, confrelid]) from pg_constraint c join keys on c.oid = id))
+  )`;
+
+/**
  * Disables everything that would react to moving rows or hide rows: foreign keys, constraints that
  * old rows may violate, triggers, rules and row security. Returns the statements that restore them and
  * recheck the foreign keys. Unlike session_replication_role, this needs no superuser. The triggers
@@ -71,29 +101,9 @@ declare
   suspend text;
   resume text;
 begin
-  with recursive keys(id) as (
-    select oid from pg_constraint where contype = 'f' and (conrelid = any (tables) or confrelid = any (tables))
-    union select conparentid from pg_constraint join keys on oid = id
-  ), actions(relation, before, after) as (
-    select conrelid, format('drop constraint %I', conname), format('add constraint %I %s', conname, pg_get_constraintdef(oid))
-    from pg_constraint join keys on oid = id where conparentid = 0
-    union all
-    select conrelid, format('drop constraint %I', conname), format('add constraint %I %s', conname, pg_get_constraintdef(oid))
-    from pg_constraint where conrelid = any (tables) and contype in ('c', 'n') and not convalidated and coninhcount = 0
-    union all
-    select oid, 'disable ' || what, 'enable ' || case mode when 'A' then 'always ' when 'R' then 'replica ' else '' end || what
-    from pg_class join (
-      select tgrelid, format('trigger %I', tgname), tgenabled from pg_trigger
-      where not tgisinternal and not starts_with(tgname, 'pgxc_')
-      union all select ev_class, format('rule %I', rulename), ev_enabled from pg_rewrite
-    ) as reactions(oid, what, mode) using (oid)
-    where oid = any (tables) and relkind = 'r' and mode <> 'D'
-    union all
-    select oid, 'no force row level security', 'force row level security'
-    from pg_class where oid = any (tables) and relforcerowsecurity
-  )
+  ${suspendActions('tables')}
   select string_agg(format('alter table %s %s', relation::regclass, before), '; '),
-    string_agg(format('alter table %s %s', relation::regclass, after), '; ')
+    string_agg(format('alter table %s %s', relation::regclass, after), '; ' order by after)
   into suspend, resume from actions;
   execute coalesce(suspend, '');
   execute (select coalesce(string_agg(format('drop trigger %I on %s', tgname, tgrelid::regclass), '; '), '')

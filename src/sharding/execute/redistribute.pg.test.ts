@@ -58,6 +58,7 @@ test('partitions and tables linked by foreign keys move together, and no trigger
     "create function fail() returns trigger language plpgsql as $$ begin raise 'fired'; end $$",
     'create trigger fail after insert or delete on lines for each row execute function fail()',
     'alter table orders enable row level security, force row level security',
+    'alter table kinds enable row level security, force row level security',
     'alter table orders to node (dn3)',
     'alter table lines add node (dn2)',
   );

@@ -5,13 +5,15 @@
 import { quoteLiteral } from '../../engine/quote.ts';
 import type { Backend } from '../../router/servers/backend.ts';
 import { copyDone, copyFail, query } from '../../wire/frontend.ts';
+import { AGENT_ROLE } from '../../wire/own-settings.ts';
 import { ClientError } from '../../wire/server.ts';
 import type { Context } from '../session/context.ts';
-import { MAP_SETTING } from '../catalog/datanode.sql.ts';
+import { MAP_SETTING, REPAIR_SETTING } from '../catalog/datanode.sql.ts';
 import { chooseMethod, nodesOfGroup, record, verify } from '../catalog/placement.ts';
 import { familyOf, type Distribution } from '../catalog/distribution.ts';
 import { rowSteps, tablesToMove, type MovingTable } from '../plan/move-plan.ts';
 import { addTriggers } from './computed.ts';
+import { ownersMover, sessionMover, type RowMover } from './row-movers.ts';
 import { beginCopy } from './staging.ts';
 import { namesIn, type ClusterCommand } from '../plan/syntax.ts';
 import { GTM, onAll } from '../nodes.ts';
@@ -44,17 +46,20 @@ export async function redistribute(command: Command, context: Context): Promise<
   const nodes = new Set(
     [...moves].flatMap(([table, next]) => [...table.distribution.nodes, ...next.nodes]),
   );
-  const backends = new Map<string, Backend>();
-  for (const node of nodes) backends.set(node, (await transaction.on(node, true)).backend);
+  const [[user] = []] = await gtm.run('select session_user');
+  const movers = new Map<string, RowMover>();
+  for (const node of nodes) {
+    const { backend } = await transaction.on(node, true);
+    movers.set(node, (user === AGENT_ROLE ? ownersMover : sessionMover)(backend, tables));
+  }
   const suspended = await onAll(
-    [...backends.values()].map(async (backend) => {
+    [...movers.values()].map(async ({ backend, suspend }) => {
       await backend.run(`${SETTINGS}; lock table ${names.join(', ')}`);
-      const [[resume] = []] = await backend.run(`select pg_catalog.pgxc_suspend(${tables})`);
-      return { backend, resume: resume ?? '' };
+      return { backend, resume: await suspend() };
     }),
   );
-  for (const [table, next] of moves) if (table.hasRows) await moveRows(table, next, backends);
-  await onAll(suspended.map(({ backend, resume }) => backend.run(resume)));
+  for (const [table, next] of moves) if (table.hasRows) await moveRows(table, next, movers);
+  await onAll(suspended.map(({ resume }) => resume()));
   const [[version] = []] = await gtm.run(
     `select pg_catalog.pgxc_next_map(${[...moves.keys()][0]!.oid})`,
   );
@@ -72,15 +77,19 @@ export async function redistribute(command: Command, context: Context): Promise<
 
 /** Plans the move and locks its tables on the gtm. Repeats until a plan needs no further locks. */
 async function lockMoves(command: Command, gtm: Backend, context: Context): Promise<Moves> {
-  const [[oid] = []] = await gtm.run(
-    `select ${quoteLiteral(command.table)}::pg_catalog.regclass::pg_catalog.oid`,
+  const [[oid, repaired] = []] = await gtm.run(
+    `select ${quoteLiteral(command.table)}::pg_catalog.regclass::pg_catalog.oid, pg_catalog.current_setting('${REPAIR_SETTING}', true)`,
   );
+  const others = new Set(repaired?.match(/\d+/g));
   for (const locked = new Set<string>(); ;) {
     const all = await relatedTables(gtm, oid!);
     const table = all.find((one) => one.oid === oid);
     if (table === undefined)
       throw new ClientError('42809', `${command.table} is not a distributed table`);
     const moves = tablesToMove(all, table, await wanted(command, table, gtm, context));
+    for (const other of all.filter((one) => others.has(one.oid)))
+      for (const [one, same] of tablesToMove(all, other, other.distribution))
+        if (!moves.has(one)) moves.set(one, same);
     const more = [...moves.keys()].filter((one) => !locked.has(one.oid));
     if (more.length === 0) return moves;
     await gtm.run(`lock table ${more.map(({ name }) => name).join(', ')}`);
@@ -117,22 +126,19 @@ async function wanted(
 }
 
 async function moveRows(
-  { name, columns, distribution }: MovingTable,
+  table: MovingTable,
   next: Distribution,
-  backends: ReadonlyMap<string, Backend>,
+  movers: ReadonlyMap<string, RowMover>,
 ): Promise<void> {
-  const list = columns.join(', ');
-  for (const { from, to, where } of rowSteps(distribution, next)) {
-    const source = backends.get(from)!;
-    const rows = `from only ${name} as moving where ${where}`;
-    if (to === null) await source.run(`delete ${rows}`);
-    else
-      await pipe(
-        source,
-        `select ${list} ${rows}`,
-        backends.get(to)!,
-        list === '' ? name : `${name} (${list})`,
-      );
+  for (const { from, to, where } of rowSteps(table.distribution, next)) {
+    const source = movers.get(from)!;
+    const rows = `from only ${table.name} as moving where ${where}`;
+    if (to === null) await source.run(table, `delete ${rows}`);
+    else {
+      const target = movers.get(to)!;
+      const select = await source.read(table, rows);
+      await target.write(table, (into) => pipe(source.backend, select, target.backend, into));
+    }
   }
 }
 

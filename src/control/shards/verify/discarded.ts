@@ -54,15 +54,28 @@ async function* discardedOf(sessions: Sessions, table: StoredTable): AsyncGenera
   for (const node of others) {
     const [kept, replaced] = [sessions.on(first!), sessions.on(node)];
     for (const sql of [kept, replaced]) await sessions.begin(sql, 'read committed');
-    for await (const { text } of surplus(sortedRows(replaced, table), sortedRows(kept, table)))
+    for await (const { text } of surplus(
+      sortedRows(sessions, replaced, table),
+      sortedRows(sessions, kept, table),
+    ))
       yield { database: sessions.database, table: table.name, node, row: text };
     await sessions.end(kept, replaced);
   }
 }
 
-async function* sortedRows(sql: Sql, { relation }: StoredTable): AsyncGenerator<Row, void> {
+async function* sortedRows(
+  sessions: Sessions,
+  sql: Sql,
+  { relation }: StoredTable,
+): AsyncGenerator<Row, void> {
+  const texts = await sessions.asOwner(
+    sql,
+    relation,
+    'text text',
+    (rows) => `select row(t.*)::text from ${rows} t`,
+  );
   const query = `select encode(sha256(textsend(text)), 'hex') collate "C" as hash, text
-    from (select row(t.*)::text from only ${relation} t) as rows(text) order by 1`;
+    from (${texts}) as rows(text) order by 1`;
   for await (const batch of batchesOf<Row>(sql, query)) yield* batch;
 }
 

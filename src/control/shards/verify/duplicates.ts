@@ -44,23 +44,37 @@ export async function findDuplicates(sessions: Sessions, table: StoredTable): Pr
   for (const { name, keys, condition, order } of await catalog.query<LooseIndex>(LOOSE, [
     table.oid,
   ])) {
-    await catalog.query(withoutTriggers('create temporary table keys (key text[], node text)'));
+    await catalog.query(
+      withoutTriggers(
+        'create temporary table keys (key text[], node text); grant select on pg_temp.keys to public',
+      ),
+    );
     const texts = keys.map((key) => `(${key})::text`).join(', ');
-    const query = `select array[${texts}]::text as key from only ${table.relation} where ${condition}`;
-    for (const node of table.distribution.nodes)
-      for await (const batch of batchesOf<{ key: string }>(sessions.on(node), query))
+    const keysIn = (rows: string): string =>
+      `select array[${texts}]::text as key from ${rows} where ${condition}`;
+    for (const node of table.distribution.nodes) {
+      const sql = sessions.on(node);
+      const query = await sessions.asOwner(sql, table.relation, 'key text', keysIn);
+      for await (const batch of batchesOf<{ key: string }>(sql, query))
         await catalog.query('insert into pg_temp.keys select unnest($1::text[])::text[], $2', [
           batch.map(({ key }) => key),
           node,
         ]);
-    const [first] = await catalog.query<{ rows: number; example: string }>(
-      `select count(*) over ()::float8 as rows, example from (
+    }
+    // Reading a key as its type checks the domains in it.
+    const sorted = await sessions.asOwner(
+      catalog,
+      table.relation,
+      'rows float8, example text',
+      () =>
+        `select count(*) over ()::float8 as rows, example from (
         select rank() over equal as rank, row_number() over equal as number,
-          concat(lag(shown) over equal, ' and ', shown) as example
-        from pg_temp.keys, format('(%s) on %s', array_to_string(key, ', ', 'null'), node) as shown
+          pg_catalog.concat(pg_catalog.lag(shown) over equal, ' and ', shown) as example
+        from pg_temp.keys, pg_catalog.format('(%s) on %s', pg_catalog.array_to_string(key, ', ', 'null'), node) as shown
         window equal as (order by ${order})) as sorted
       where rank < number limit 1`,
     );
+    const [first] = await catalog.query<{ rows: number; example: string }>(sorted);
     await catalog.query(withoutTriggers('drop table pg_temp.keys'));
     if (first === undefined) continue;
     const message = `the unique index ${name} has duplicates (rows: ${first.rows}), such as ${first.example}`;

@@ -55,7 +55,7 @@ async function takeSnapshots(
   const all = distribution.nodes.map((node) => sessions.on(node));
   const onEach = (text: string): Promise<unknown> => onAll(all.map((sql) => sql.query(text)));
   await onAll(all.map((sql) => sessions.begin(sql, 'repeatable read')));
-  await onEach(`set transaction read only; lock table only ${relation} in access share mode`);
+  await onEach(`lock table only ${relation} in access share mode`);
   if (!isExact) return;
   for (const sql of all)
     await sql.query(`savepoint unlocked; lock table only ${relation} in share mode`);
@@ -66,9 +66,15 @@ async function takeSnapshots(
 async function compareCopies(sessions: Sessions, table: StoredTable): Promise<Finding[]> {
   const copies = await onAll(
     table.distribution.nodes.map(async (node) => {
-      const [copy] = await sessions.on(node).query<{ rows: number; sum: string | null }>(
-        `select count(*)::float8 as rows, sum(hashtextextended(row(t.*)::text collate "C", 0)) as sum
-        from only ${table.relation} t`,
+      const sql = sessions.on(node);
+      const [copy] = await sql.query<{ rows: number; sum: string | null }>(
+        await sessions.asOwner(
+          sql,
+          table.relation,
+          'rows float8, sum numeric',
+          (rows) =>
+            `select count(*)::float8 as rows, sum(hashtextextended(row(t.*)::text collate "C", 0::int8)) as sum from ${rows} t`,
+        ),
       );
       return { node, ...copy! };
     }),
@@ -84,8 +90,15 @@ async function compareCopies(sessions: Sessions, table: StoredTable): Promise<Fi
     }));
 }
 
-async function count(sql: Sql, from: string): Promise<number> {
-  const [row] = await sql.query<{ rows: number }>(`select count(*)::float8 as rows from ${from}`);
+async function count(sessions: Sessions, sql: Sql, table: string, where: string): Promise<number> {
+  const [row] = await sql.query<{ rows: number }>(
+    await sessions.asOwner(
+      sql,
+      table,
+      'rows float8',
+      (rows) => `select count(*)::float8 as rows from ${rows} t where ${where}`,
+    ),
+  );
   return row!.rows;
 }
 
@@ -94,7 +107,12 @@ async function findMisplaced(sessions: Sessions, table: StoredTable): Promise<Fi
   const place = placeExpression(distribution, `t.${quoteIdent(distribution.column!)}`);
   const found = await onAll(
     distribution.nodes.map(async (node, i): Promise<Finding> => {
-      const rows = await count(sessions.on(node), `only ${relation} t where ${place} <> ${i}`);
+      const rows = await count(
+        sessions,
+        sessions.on(node),
+        relation,
+        `${place} operator(pg_catalog.<>) ${i}`,
+      );
       const message = `${node} has rows that belong on other datanodes (rows: ${rows})`;
       return { kind: 'misplaced', node, rows, message };
     }),
@@ -106,8 +124,8 @@ async function findStrays(sessions: Sessions, table: StoredTable): Promise<Findi
   const found: Finding[] = [];
   for (const [node, sql] of sessions.nodes) {
     if (table.distribution.nodes.includes(node)) continue;
-    await sessions.begin(sql, 'read committed');
-    const rows = await count(sql, `only ${table.relation}`);
+    if (sql !== sessions.catalog) await sessions.begin(sql, 'read committed');
+    const rows = await count(sessions, sql, table.relation, 'true');
     const message = `${node} has rows, although the table is not stored there (rows: ${rows})`;
     if (rows > 0) found.push({ kind: 'stray', node, rows, message });
   }

@@ -5,6 +5,7 @@
 import type { DatabaseError } from 'pg';
 import { rm } from '../../../system/paths/fs.ts';
 import { quoteIdent } from '../../../engine/quote.ts';
+import { REPAIR_SETTING } from '../../../sharding/index.ts';
 import { errnoOf } from '../../../system/errors.ts';
 import { saveDiscarded, type Saved } from './discarded.ts';
 import type { Sessions } from './sessions.ts';
@@ -17,16 +18,6 @@ const WITH_CHILDREN = `
 with recursive family(oid) as (
   select unnest($1::oid[]) union select inhrelid from pg_inherits join family on inhparent = oid)
 select oid from family`;
-
-/** A foreign key between two faulty tables may hold only after both have been repaired. */
-const KEYS_BETWEEN = `
-with faulty(id) as (
-  select unnest($1::oid[]) union select pg_partition_ancestors(id) from unnest($1::oid[]) as id)
-select format('alter table %s drop constraint %I', conrelid::regclass, conname) as drop,
-  format('alter table %s add constraint %I %s; comment on constraint %2$I on %1$s is %4$L',
-    conrelid::regclass, conname, pg_get_constraintdef(oid), obj_description(oid, 'pg_constraint')) as add
-from pg_constraint where contype = 'f' and conparentid = 0 and conrelid <> confrelid
-  and conrelid in (table faulty) and confrelid in (table faulty)`;
 
 /** Divides tables into the sets that foreign keys or inheritance tie together. */
 export async function tiedSets(
@@ -63,24 +54,14 @@ export async function repair(
       const tables = (await storedTables(catalog, sessions.gtm)).filter((table) =>
         family.some(({ oid }) => oid === table.oid),
       );
-      const keys = await catalog.query<{ drop: string; add: string }>(KEYS_BETWEEN, [oids]);
       const replicated = tables.filter(({ distribution }) => distribution.method === 'replication');
       if (replicated.length > 0) saved = await saveDiscarded(sessions, replicated);
-      const moves = tables
-        .filter(({ oid }) => oids.includes(oid))
-        .map(
-          ({ name, distribution }) =>
-            `alter table ${name} to node (${distribution.nodes.map(quoteIdent).join(', ')})`,
-        );
-      // The first statement fails if the connection, and with it the lock, has been lost.
+      const { name, distribution } = tables.find(({ oid }) => oids.includes(oid))!;
+      // The first statement fails if the connection, and with it the lock, has been lost. All tables
+      // move at once, because a foreign key between two of them may hold only afterwards.
       await coordinator.query(
-        [
-          'release locked',
-          ...keys.map(({ drop }) => drop),
-          ...moves,
-          ...keys.map(({ add }) => add),
-          'commit',
-        ].join(';\n'),
+        `release locked; set local ${REPAIR_SETTING} = '{${oids.join()}}';
+        alter table ${name} to node (${distribution.nodes.map(quoteIdent).join(', ')}); commit`,
       );
       return { saved, refusal: null };
     } catch (error) {

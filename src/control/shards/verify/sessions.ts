@@ -2,6 +2,8 @@
 import type { ShardServers } from '../../../common/shards/servers.ts';
 import type { Gtm } from '../../../decide/cluster/shards.ts';
 import type { Sql } from '../../../engine/sql.ts';
+import { OwnerScope } from '../../../sharding/index.ts';
+import { withoutTriggers } from '../../../engine/event-triggers.ts';
 import { errnoOf, PgorbitError } from '../../../system/errors.ts';
 import { Deadline, type Control } from '../../../common/control.ts';
 import { COPY_TIMEOUT_MS } from '../../observe/follow.ts';
@@ -46,7 +48,12 @@ export class Sessions {
     };
     const open = (node: string): Sql => patient(servers.primary(node)(database));
     this.catalog = open(gtm.name);
-    this.nodes = new Map([gtm.name, ...gtm.sharding.datanodes].map((node) => [node, open(node)]));
+    // Two transactions on one node would wait for each other in withoutTriggers(). Citus has copies on the gtm.
+    const onGtm = gtm.usesCitus ? open(gtm.name) : this.catalog;
+    this.nodes = new Map([
+      [gtm.name, onGtm],
+      ...gtm.sharding.datanodes.map((node) => [node, open(node)] as const),
+    ]);
     this.coordinator = patient(servers.coordinator(gtm.name)(database));
     control.signal.addEventListener('abort', this.#interrupt);
   }
@@ -61,6 +68,29 @@ export class Sessions {
   async begin(sql: Sql, isolation: 'read committed' | 'repeatable read'): Promise<void> {
     this.#begun.add(sql);
     await sql.query(`begin isolation level ${isolation}; ${SETTINGS}`);
+  }
+
+  /**
+   * Has a table's owner run a query in the open transaction, and returns a query for its result.
+   * @param columns the names and built-in types of the result's columns
+   * @param queryFor gets a relation with the table's own rows, whatever its policies are
+   */
+  async asOwner(
+    sql: Sql,
+    table: string,
+    columns: string,
+    queryFor: (rows: string) => string,
+  ): Promise<string> {
+    // Citus would create the scope's routines on all nodes.
+    if (this.gtm.usesCitus) return queryFor(`only ${table}`);
+    const scope = new OwnerScope();
+    const [rows, result] = [scope.name('rows'), scope.name('result')];
+    await sql.query(
+      withoutTriggers(`${scope.open()};
+        ${scope.create('view', rows, `as table only ${table}`)}; ${scope.create('unlogged table', result, `(${columns})`)};
+        ${scope.run(table, `insert into ${result} ${queryFor(rows)}`)}`),
+    );
+    return `table ${result}`;
   }
 
   /** Ends these transactions. Throws if one was lost, because its session then reconnects. */

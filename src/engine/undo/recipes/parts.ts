@@ -12,6 +12,14 @@ const addConstraint = (name = 'x.conname'): string =>
 const firing = (state: string): string =>
   `case ${state} when 'D' then 'disable' when 'A' then 'enable always' when 'R' then 'enable replica' else 'enable' end`;
 
+const ownedBySuperuser = (table: string): string =>
+  `(select rolsuper from pg_class t join pg_roles r on r.oid = t.relowner where t.oid = ${table})`;
+
+const requireSafeKey = (validates: string, statement: string): string =>
+  `format('call pg_temp.require_safe_key(%L, %L, %L, %L);', x.conrelid::regclass, x.confrelid::regclass, ${validates}, ${statement})`;
+
+const VALIDATE = "format('alter table %s validate constraint %I', x.conrelid::regclass, x.conname)";
+
 /**
  * A foreign key from or to a table in use is added NOT VALID, and validated after the commit, which
  * blocks no writer. A partitioned table can't do that before PostgreSQL 18. So its partitions do,
@@ -21,7 +29,8 @@ const KEY_PHASE = `join pg_class c on c.oid = x.conrelid and x.contype = 'f' cro
   with recursive up(id) as (select x.oid union select conparentid from up join pg_constraint on oid = id)
   select case
     when top.oid not in (table chosen) then null
-    when top.conrelid in (table back) and top.confrelid in (table back) then ${when('top.oid = x.oid', "'complete'")}
+    when top.conrelid in (table back) and top.confrelid in (table back)
+      and not (${ownedBySuperuser('top.conrelid')} and not ${ownedBySuperuser('top.confrelid')}) then ${when('top.oid = x.oid', "'complete'")}
     when not top.convalidated then ${when('top.oid = x.oid', "'lock'")}
     when c.relkind = 'r' then 'lock'
     when top.oid = x.oid then 'adopt' end as phase
@@ -64,14 +73,15 @@ export const PARTS: Recipe[] = [
     join: KEY_PHASE,
     sql: `case when key.phase is null then '' else concat(${addConstraint()}, ${when(IS_VALIDATED_LATER, "' not valid'")}) end`,
     phase: "coalesce(key.phase, 'lock')",
+    around: [requireSafeKey("key.phase <> 'lock' and x.convalidated", addConstraint()), "''"],
   },
   {
     catalog: 'pg_constraint',
     join: KEY_PHASE,
     where: IS_VALIDATED_LATER,
-    sql: "format('alter table %s validate constraint %I', x.conrelid::regclass, x.conname)",
+    sql: VALIDATE,
     phase: "'validate'",
-    around: UNFORCED,
+    around: [`${requireSafeKey('true', VALIDATE)} || ${UNFORCED[0]}`, UNFORCED[1]],
     optional: "'the validation'",
   },
   { ...INDEX, where: 'indisvalid', sql: 'pg_get_indexdef(x.oid)', around: inTablespaceOf('x.oid') },
