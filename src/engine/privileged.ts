@@ -42,3 +42,27 @@ export const PRIVILEGED = `
     or rolname = 'pg_read_all_data' and exists (table files)
     or rolname ~ '^pgorbit_(?!read|write)' and rolname <> '${OPERATOR}'
     or oid >= ${FIRST_OID} and oid in (table holders)`;
+
+/**
+ * An ordinary role's function that may run when a query of the table is planned, or null. The planner
+ * evaluates immutable functions in indexes, statistics, partition keys and virtual columns, and in the
+ * domains that these use. It leaves CHECK constraints alone without constraint_exclusion.
+ */
+export const untrustedPlanningCode = (table: string): string => `(
+  with recursive tables(id) as (
+    select ${table}::oid union select inhrelid from pg_inherits join tables on inhparent = id
+  ), used(class, id) as (
+    select part.* from tables, lateral (
+      select 'pg_class'::regclass::oid, id
+      union all select 'pg_class'::regclass, relid from pg_partition_ancestors(id)
+      union all select 'pg_class'::regclass, indexrelid from pg_index where indrelid = id
+      union all select tableoid, oid from pg_statistic_ext where stxrelid = id
+      union all select d.tableoid, d.oid from pg_attrdef d join pg_attribute on attrelid = adrelid and attnum = adnum
+        where adrelid = id and attgenerated = 'v') as part
+    union
+    select part.* from used, lateral (
+      select refclassid, refobjid from pg_depend where classid = class and objid = id and objsubid = 0
+      union all select tableoid, oid from pg_constraint where class = 'pg_type'::regclass and contypid = id) as part
+  )
+  select id::regprocedure from used where class = 'pg_proc'::regclass
+    and not (select rolsuper from pg_proc p join pg_roles r on r.oid = proowner where p.oid = id) limit 1)`;

@@ -3,6 +3,7 @@
  * overloaded routine can be a better match.
  */
 import { CONFINED } from '../confined.ts';
+import { untrustedPlanningCode } from '../privileged.ts';
 import { quoteLiteral } from '../quote.ts';
 import { MEANING_ROUTINES } from './meaning.ts';
 
@@ -35,20 +36,28 @@ exception
   when syntax_error_or_access_rule_violation or invalid_schema_name or invalid_parameter_value then return false;
 end $$`;
 
+/** Whether a superuser owns the referring table, and an ordinary role the other one or a partition of it. */
+export const isUnequalKey = (referring: string, referred: string): string => `(
+  select bool_or(rolsuper and t.oid = ${referring}) and not bool_and(rolsuper)
+  from pg_class t join pg_roles r on r.oid = t.relowner
+  where t.oid = any (array[${referring}, ${referred}]::oid[] || array(select relid::oid from pg_partition_tree(${referred}))))`;
+
 /**
  * The owner of the referring table adds and validates a foreign key. Adding it evaluates the partition
  * keys of the other table, and validating it also that table's indexes and statistics.
  */
 const REQUIRE_SAFE_KEY = `
 create procedure pg_temp.require_safe_key(referring text, referred text, validates text, statement text) language plpgsql as $$
-declare other name;
+declare culprit regprocedure;
 begin
-  select rolname into other from pg_class c join pg_roles r on r.oid = relowner
-  where c.oid in (select referred::regclass union select relid from pg_partition_tree(referred::regclass)
-      union select relid from pg_partition_ancestors(referred::regclass))
-    and not rolsuper and (validates::bool or exists (select from pg_partitioned_table where partrelid = c.oid and partexprs is not null));
-  if found and (select rolsuper from pg_class c join pg_roles r on r.oid = relowner where c.oid = referring::regclass) then
-    raise 'it could run code of role % as a superuser. If you trust that role, run: %', other, statement;
+  if not ${isUnequalKey('referring::regclass', 'referred::regclass')} then return; end if;
+  -- This keeps new indexes and statistics away, but no writer.
+  execute format('lock %s in share update exclusive mode', referred::regclass);
+  set local constraint_exclusion = off;
+  culprit := ${untrustedPlanningCode('referred::regclass')};
+  if culprit is not null and (validates::bool or exists (select from pg_partitioned_table
+      where partrelid in (select relid from pg_partition_tree(referred::regclass)) and partexprs is not null)) then
+    raise 'it could run function % as a superuser. If you trust its owner, run: %', culprit, statement;
   end if;
 end $$`;
 

@@ -72,9 +72,11 @@ function droppedTables(scenes: Scenes, major: number): void {
     'audited',
     `create role seller; create table customers (id int primary key); insert into customers values (1);
     create table audit (customer int references customers); insert into audit values (1);
-    create table log (customer int references customers); alter table customers owner to seller`,
+    create table log (customer int references customers); alter table customers owner to seller;
+    create function zero() returns int immutable return 0; alter function zero owner to seller;
+    create index on customers (id) where id > zero()`,
   );
-  test("a superuser's foreign key is not validated against an ordinary role's table", async () => {
+  test("a superuser's foreign key is not validated if that would run an ordinary role's code", async () => {
     const mistake = await audited.mistake(
       'drop table customers, log cascade',
       ['drop-table', 'customers'],
@@ -84,7 +86,7 @@ function droppedTables(scenes: Scenes, major: number): void {
     expect(missing.map(({ reason }) => reason).sort()).toEqual(
       ['audit', 'log'].map(
         (table) =>
-          `it could run code of role seller as a superuser. If you trust that role, run: alter table public.${table} validate constraint ${table}_customer_fkey`,
+          `it could run function public.zero() as a superuser. If you trust its owner, run: alter table public.${table} validate constraint ${table}_customer_fkey`,
       ),
     );
     expect(await audited.run("select convalidated from pg_constraint where contype = 'f'")).toEqual(

@@ -2,6 +2,7 @@
  * A view reads its tables with the rights of its owner. These functions keep it so for a view that a
  * coordinator replaces by its query (execute/view-rights.ts).
  */
+import { untrustedPlanningCode } from '../../engine/privileged.ts';
 import { OWN_STATEMENT } from './proofs.ts';
 
 /** The beginning of a statement that calls pgxc_read_all(). */
@@ -29,11 +30,7 @@ begin
   ) then 'reader' else 'none' end;
 end $$;`;
 
-/**
- * The planner evaluates immutable functions in a table's indexes, statistics, partition keys and virtual
- * columns, and in the domains that these use. It leaves CHECK constraints alone without
- * constraint_exclusion. Being volatile, this check sees what was committed while it waited for its lock.
- */
+/** Being volatile, this check sees what was committed while it waited for its lock. */
 const CHECK_PLANNING = `
 create or replace function pg_catalog.pgxc_check_planning(relation regclass) returns void
 language plpgsql set search_path = pg_catalog, pg_temp set jit = off as $$
@@ -41,24 +38,8 @@ declare
   culprit regprocedure;
 begin
   execute format('lock %s in access share mode', relation);
-  with recursive tables(id) as (
-    select relation::oid union select inhrelid from pg_inherits join tables on inhparent = id
-  ), used(class, id) as (
-    select part.* from tables, lateral (
-      select 'pg_class'::regclass::oid, id
-      union all select 'pg_class'::regclass, relid from pg_partition_ancestors(id)
-      union all select 'pg_class'::regclass, indexrelid from pg_index where indrelid = id
-      union all select tableoid, oid from pg_statistic_ext where stxrelid = id
-      union all select d.tableoid, d.oid from pg_attrdef d join pg_attribute on attrelid = adrelid and attnum = adnum
-        where adrelid = id and attgenerated = 'v') as part
-    union
-    select part.* from used, lateral (
-      select refclassid, refobjid from pg_depend where classid = class and objid = id and objsubid = 0
-      union all select tableoid, oid from pg_constraint where class = 'pg_type'::regclass and contypid = id) as part
-  )
-  select id into culprit from used where class = 'pg_proc'::regclass
-    and not (select rolsuper from pg_proc p join pg_roles r on r.oid = proowner where p.oid = id);
-  if found then
+  culprit := ${untrustedPlanningCode('relation')};
+  if culprit is not null then
     raise feature_not_supported using
       message = format('a view cannot read table %s with the rights of its owner', relation),
       detail = format('An index, a statistics object or a partition key uses function %s, which would run as a superuser.', culprit),

@@ -1,4 +1,6 @@
 /** The statements for what belongs to a table: defaults, constraints, indexes, triggers and so on. */
+import { untrustedPlanningCode } from '../../privileged.ts';
+import { isUnequalKey } from '../routines.ts';
 import { newer, options, roleName, tablespaceOf, when, type Recipe } from './recipe.ts';
 
 const inTablespaceOf = (index: string): [string, string] => [
@@ -11,9 +13,6 @@ const addConstraint = (name = 'x.conname'): string =>
 
 const firing = (state: string): string =>
   `case ${state} when 'D' then 'disable' when 'A' then 'enable always' when 'R' then 'enable replica' else 'enable' end`;
-
-const ownedBySuperuser = (table: string): string =>
-  `(select rolsuper from pg_class t join pg_roles r on r.oid = t.relowner where t.oid = ${table})`;
 
 const requireSafeKey = (validates: string, statement: string): string =>
   `format('call pg_temp.require_safe_key(%L, %L, %L, %L);', x.conrelid::regclass, x.confrelid::regclass, ${validates}, ${statement})`;
@@ -30,7 +29,7 @@ const KEY_PHASE = `join pg_class c on c.oid = x.conrelid and x.contype = 'f' cro
   select case
     when top.oid not in (table chosen) then null
     when top.conrelid in (table back) and top.confrelid in (table back)
-      and not (${ownedBySuperuser('top.conrelid')} and not ${ownedBySuperuser('top.confrelid')}) then ${when('top.oid = x.oid', "'complete'")}
+      and not (${isUnequalKey('top.conrelid', 'top.confrelid')} and ${untrustedPlanningCode('top.confrelid')} is not null) then ${when('top.oid = x.oid', "'complete'")}
     when not top.convalidated then ${when('top.oid = x.oid', "'lock'")}
     when c.relkind = 'r' then 'lock'
     when top.oid = x.oid then 'adopt' end as phase

@@ -32,7 +32,8 @@ alter table "Or""ders" drop gone, alter doc set storage external, alter mail set
 insert into "Or""ders" (customer, "名 字", mail, pair, span, doc, price, ratio)
   select n, E'中\\n\\\\.', 'A@b', (n, 'x y')::pair, span(n, n + 1), to_json(repeat(md5(n::text), 9000)), 1.5, n / 3.0 from generate_series(1, 9) n;
 alter table "Or""ders" add constraint later check (n > 5) not valid ${major >= 18 ? ', add not null mood not valid' : ''};
-create index lowered on "Or""ders" (lower("名 字") desc) tablespace space where positive(n);
+create function counts(n int) returns boolean immutable return n > 0;
+create index lowered on "Or""ders" (lower("名 字") desc) tablespace space where counts(n);
 alter index lowered alter 1 set statistics 9;
 create unique index identifying on "Or""ders" (n, id); alter table "Or""ders" replica identity using index identifying;
 create statistics related on n, (id + 1) from "Or""ders"; alter statistics related set statistics 5;
