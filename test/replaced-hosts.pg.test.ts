@@ -64,7 +64,7 @@ test("the new logger's votes count: the cluster outlives the next loss, but not 
   await powerOff(h3, 'h2');
   await expect
     .poll(async () => (await h3.status()).groups[0]!.reason, BY_COMMAND)
-    .toContain('1 of 2 agents runs');
+    .toContain('1 of 2 agents answers');
   const refused = await h3.cli('host', 'remove', 'h2', '--force');
   expect(refused.stderr).toContain('no majority');
   expect(refused.code).toBe(3);

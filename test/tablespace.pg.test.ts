@@ -66,6 +66,7 @@ describe.each([
     await ask('checkpoint', paused);
     await cluster.must('restart', name);
     expect(await ask(rows)).toBe('1 2');
+    await ask('select pg_wal_replay_resume()', paused);
     await cluster.waitHealthy({ members: 3 });
     await everywhere('1 2');
     await cluster.must('add', 'replica');

@@ -1,6 +1,7 @@
 /** The cluster of a file that tests `pgorbit undo`, and mistakes that are made in it. */
-import { expect } from 'vitest';
+import { expect, vi } from 'vitest';
 import type { Mistake, MistakeList, Undone } from '../../src/model/mistake.ts';
+import { WITH_SERVERS } from '../runs/files.ts';
 import { askMember } from './ask.ts';
 import { TestCluster } from './cluster.ts';
 
@@ -39,8 +40,12 @@ groups:
       n1: { role: primary, port: ${cluster.firstPort + 20} }
       n2: { role: replica, port: ${cluster.firstPort + 21} }
 `);
-  if (withBackup)
-    await expect
-      .poll(async () => (await cluster.group()).backups)
-      .toMatchObject({ last: { kind: 'full' }, running: null });
+  if (!withBackup) return;
+  const isBackedUp = async () =>
+    expect((await cluster.group()).backups).toMatchObject({
+      last: { kind: 'full' },
+      running: null,
+    });
+  // `expect.poll()` does not work in hooks.
+  await vi.waitFor(isBackedUp, WITH_SERVERS.expect.poll);
 }
