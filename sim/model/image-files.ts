@@ -78,7 +78,7 @@ function inImage(agent: ModelAgent, dir: string, data: DataDirectory): DataDirec
     copyFrom: inData('write', data.copyFrom),
     configure: inData('write', data.configure),
     reserveTimelines: inData('write', data.reserveTimelines),
-    forgetReserved: inData('write', data.forgetReserved),
+    syncReservations: inData('write', data.syncReservations),
   };
 }
 

@@ -223,7 +223,7 @@ export function dataDirectoryOf(agent: ModelAgent, path: string): DataDirectory 
       await agent.pause();
       if (rules.ownTimelines) here().reserved = wanted - 1;
     },
-    async forgetReserved() {
+    async syncReservations() {
       here().reserved = 0;
     },
     async leftWal({ replayed, timeline }) {

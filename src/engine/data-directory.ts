@@ -28,7 +28,7 @@ import type { SourceServer } from '../model/adoption.ts';
 import { initdb, type InitdbOptions } from './initdb.ts';
 import { readLeftWal, type LeftWal, type Successor } from './left-wal.ts';
 import { readPidFile, type PidFile } from './pidfile.ts';
-import { forgetReserved, reserveTimelines } from './reserve-timelines.ts';
+import { syncReservations, reserveTimelines } from './reserve-timelines.ts';
 import { resetAutoConf } from './resets.ts';
 import { rewind, type RewindOptions, type RewindResult } from './rewind/rewind.ts';
 import type { AskSource } from './rewind/source.ts';
@@ -123,8 +123,8 @@ export interface DataDirectory {
   history(timeline: number): Promise<TimelineFork[]>;
   /** Reserves the timeline numbers between the two, so that a promotion chooses `wanted`. */
   reserveTimelines(present: number, wanted: number): Promise<void>;
-  /** Removes the timeline reservations of a failed promotion (reserve-timelines.ts). */
-  forgetReserved(): Promise<void>;
+  /** Leaves exactly the timeline reservations that a standby needs (reserve-timelines.ts). */
+  syncReservations(): Promise<void>;
   /** Examines the WAL that a dead primary left here. @throws like readLeftWal() */
   leftWal(successor: Successor, signal: AbortSignal): Promise<LeftWal>;
 }
@@ -308,7 +308,7 @@ const reserve = task(
     reserveTimelines(dataDir, present, wanted),
 );
 
-const forget = task('forget-reserved', ({ dataDir }: Place) => forgetReserved(dataDir));
+const forget = task('forget-reserved', ({ dataDir }: Place) => syncReservations(dataDir));
 
 const left = task(
   'left-wal',
@@ -393,7 +393,7 @@ export function openDataDirectory(account: Account, path: string): DataDirectory
     history: async (timeline) => account.run(history, { dataDir: await at(), timeline }),
     reserveTimelines: async (present, wanted) =>
       account.run(reserve, { dataDir: await at(), present, wanted }),
-    forgetReserved: async () => account.run(forget, { dataDir: await at() }),
+    syncReservations: async () => account.run(forget, { dataDir: await at() }),
     leftWal: async (successor, signal) =>
       account.run(left, { dataDir: await at(), successor }, { signal }),
   };

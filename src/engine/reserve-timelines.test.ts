@@ -1,7 +1,7 @@
 import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeEach, expect, test } from 'vitest';
-import { forgetReserved, reserveTimelines } from './reserve-timelines.ts';
+import { syncReservations, reserveTimelines } from './reserve-timelines.ts';
 import { flushes, temporaryFolder } from '../system/testing/fixtures.ts';
 
 const BEGUN = '1\t0/3000000\tno recovery target specified\n';
@@ -22,7 +22,7 @@ test('reserves the numbers between the current and the assigned timeline by crea
 
 test('removes the reservations of a failed promotion before a start as a standby', async () => {
   await reserveTimelines(dataDir, 1, 4);
-  await forgetReserved(dataDir);
+  await syncReservations(dataDir);
   expect(await histories()).toEqual([]);
 });
 
@@ -35,8 +35,14 @@ test('keeps reservations below an existing timeline, because PostgreSQL stops se
     '00000004.history',
     '00000005.history',
   ]);
-  await forgetReserved(dataDir);
+  await syncReservations(dataDir);
   expect(await histories()).toEqual(['00000002.history', '00000003.history']);
+});
+
+test('adds the reservations that a copy lacks, but none for an ancestor', async () => {
+  await writeFile(join(dataDir, 'pg_wal', '00000006.history'), `${BEGUN}3\t0/4000000\tx\n`);
+  await syncReservations(dataDir);
+  expect(await histories()).toEqual([2, 4, 5, 6].map((one) => `0000000${one}.history`));
 });
 
 test('flushes a reservation, because no standby starts with a damaged history file', async () => {

@@ -105,6 +105,21 @@ export function withAncestors(history: TimelineHistory): TimelineHistory[] {
   ];
 }
 
+/** The history file of a skipped timeline. It names no parent, so no standby ever follows it. */
+export const RESERVATION =
+  '# Reserved by pgorbit: a cancelled promotion may have created this timeline.\n';
+
+/**
+ * The numbers that promotions have skipped in this history. A standby does not stream until its
+ * upstream has sent it a history file for each of them too (WalRcvFetchTimeLineHistoryFiles()).
+ */
+export function skippedTimelines(history: TimelineHistory): number[] {
+  return history.parents.flatMap(({ timeline }, index) => {
+    const next = (history.parents[index + 1] ?? history).timeline;
+    return Array.from({ length: next - timeline - 1 }, (_, offset) => timeline + 1 + offset);
+  });
+}
+
 /** The timeline that the byte at `lsn` belongs to (tliOfPointInHistory). */
 export function timelineAt(history: TimelineHistory, lsn: Lsn): number {
   return history.parents.find((parent) => lsn < parent.switchpoint)?.timeline ?? history.timeline;

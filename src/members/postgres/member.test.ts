@@ -79,7 +79,7 @@ it('does not start a replica whose data were declared outdated during the start'
   const startPostgres = vi.fn<Machine['startPostgres']>();
   const machine = { ...MACHINE, startPostgres, openCgroup: async () => null };
   const member = new Member(place, { ...environment, machine }, ordersFor('n2', GOAL.follow));
-  vi.spyOn(member.data, 'forgetReserved').mockResolvedValue();
+  vi.spyOn(member.data, 'syncReservations').mockResolvedValue();
   vi.spyOn(member.configurator, 'write').mockImplementation(async () => {
     member.obey({ ...member.orders, record: { ...member.orders.record, incarnation: 2 } });
     return '';

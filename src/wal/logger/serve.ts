@@ -26,7 +26,7 @@ import {
   walDataHeader,
 } from '../../wire/replication.ts';
 import { ClientError, ServerConnection, type ServerAuth } from '../../wire/server.ts';
-import { historyFileName, timelineSpans } from '../history.ts';
+import { historyFileName, RESERVATION, skippedTimelines, timelineSpans } from '../history.ts';
 import { type Lsn, formatLsn } from '../../system/lsn.ts';
 import { FollowerFiles } from './follower-files.ts';
 import type { Slots } from './slots.ts';
@@ -241,7 +241,8 @@ class Session {
       case 'show':
         return await this.#answer('SHOW', { [command.name]: this.#setting(command.name) });
       case 'timeline-history': {
-        const text = store.historyText(command.timeline);
+        const isSkipped = skippedTimelines(store.history).includes(command.timeline);
+        const text = store.historyText(command.timeline) ?? (isSkipped ? RESERVATION : null);
         if (text === null)
           throw new ClientError(
             '58P01',

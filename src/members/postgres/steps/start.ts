@@ -75,7 +75,7 @@ export async function startServer(
   const logFrom = await machine.logSize(place.logFile);
   if (as === 'standby') {
     await ownTablespaces(member);
-    await member.data.forgetReserved();
+    await member.data.syncReservations();
   }
   const standby = as === 'standby';
   const configured = await configurator.write(standby, orders.goal, standby);
