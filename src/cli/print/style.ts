@@ -27,7 +27,10 @@ export const COLOUR: Style = {
   yellow: code(33, 39),
 };
 
-export function styleFor(stream: { isTTY?: boolean | undefined }, env: NodeJS.ProcessEnv = process.env): Style {
+export function styleFor(
+  stream: { isTTY?: boolean | undefined },
+  env: NodeJS.ProcessEnv = process.env,
+): Style {
   if (env['NO_COLOR']) return PLAIN;
   if (env['FORCE_COLOR'] && env['FORCE_COLOR'] !== '0') return COLOUR;
   return stream.isTTY === true && env['TERM'] !== 'dumb' ? COLOUR : PLAIN;
