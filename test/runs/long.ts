@@ -24,6 +24,9 @@ interface Options {
 
 const RESULTS = resultsFile('long');
 
+/** They are repeated last, where a log that is cut short still has them. */
+const firstFailures: string[] = [];
+
 /** Vitest prints errors only at the end, which may be an hour away. */
 const FAILURES_AT_ONCE: Reporter = {
   onTestModuleEnd(module) {
@@ -32,10 +35,11 @@ const FAILURES_AT_ONCE: Reporter = {
       ...[...module.children.allTests('failed')].flatMap((test) => test.result().errors ?? []),
     ];
     // Later failures are usually consequences of the first.
-    for (const { stack, message, diff } of errors.slice(0, 1))
-      console.log(
-        `First failure in ${relative(ROOT, module.moduleId)}: ${stack ?? message}\n${String(diff ?? '')}`,
-      );
+    for (const { stack, message, diff } of errors.slice(0, 1)) {
+      const text = `First failure in ${relative(ROOT, module.moduleId)}: ${stack ?? message}\n${String(diff ?? '')}`;
+      firstFailures.push(text);
+      console.log(text);
+    }
   },
 };
 
@@ -153,6 +157,7 @@ async function main(names: string[], options: Options, command: Command): Promis
   const left = runs ? await run(stages, deadline, options.jobs) : files;
 
   if (left.length > 0) console.log(`Left for lack of time (${left.length}): ${left.join(', ')}`);
+  for (const text of firstFailures) console.log(text);
   const results = readResults(RESULTS);
   if (options.record) recordDurations(longFiles(), results);
   const failed = chosen.filter((file) => results[file]?.passed === false);
