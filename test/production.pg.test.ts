@@ -108,6 +108,9 @@ describe.skipIf(reason !== null)(
       await dns.fallSilent();
       await h1.powerCut();
       await expect.poll(async () => (await groupOn(h2)).primary, SOON).toMatch(/^n[23]$/);
+      // Each agent checks its router at another moment, and `uri` prefers one that has passed.
+      const ownRouter = async () => (await groupOn(h2)).routers.find(({ host }) => host === 'h2');
+      await expect.poll(ownRouter, SOON).toMatchObject({ error: null });
       const uri = await must(h2, 'pgorbit uri');
       expect(uri).toContain('@db2.lab:6432/');
       await must(h2, `psql '${uri}' -c 'create table t as select 1 as i'`);
