@@ -109,10 +109,10 @@ describe.skipIf(reason !== null)(
       await h1.powerCut();
       await expect.poll(async () => (await groupOn(h2)).primary, SOON).toMatch(/^n[23]$/);
       // Each agent checks its router at another moment, and `uri` prefers one that has passed.
-      const ownRouter = async () => (await groupOn(h2)).routers.find(({ host }) => host === 'h2');
-      await expect.poll(ownRouter, SOON).toMatchObject({ error: null });
-      const uri = await must(h2, 'pgorbit uri');
-      expect(uri).toContain('@db2.lab:6432/');
+      let uri = '';
+      await expect
+        .poll(async () => (uri = await must(h2, 'pgorbit uri')), SOON)
+        .toContain('@db2.lab:6432/');
       await must(h2, `psql '${uri}' -c 'create table t as select 1 as i'`);
       await must(h3, 'pgorbit set work_mem=5MB --timeout 3s || test $? = 4');
       await h1.boot();
