@@ -1,6 +1,6 @@
 // Builds dist/NAME/main.js for each program. A program is bundled with the modules that it imports,
 // because Node needs more time to load hundreds of files than most commands need for their work.
-// The console's page goes to dist/console/page.
+// The console's page goes to dist/console/page. An argument names another folder in place of dist.
 //
 // The output goes to a new directory, which replaces dist only after the build has succeeded. A
 // failed build therefore leaves dist unchanged, and a running agent never sees a partial build.
@@ -15,7 +15,7 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { fileURLToPath } from 'node:url';
+import { resolve } from 'node:path';
 import { build } from 'esbuild';
 
 const PROGRAMS = {
@@ -44,9 +44,11 @@ const PRELUDE = `const require = process.getBuiltinModule('module').createRequir
 const navigator = { userAgent: 'Node.js' };
 const DIST = import.meta.dirname + '/..';`;
 
-const at = (path) => fileURLToPath(new URL(`../${path}`, import.meta.url));
-const fresh = at(`dist.new-${process.pid}`);
-const old = at(`dist.old-${process.pid}`);
+const at = (path) => resolve(import.meta.dirname, '..', path);
+const dist = at(process.argv[2] ?? 'dist');
+if (dist !== at('dist') && existsSync(dist)) throw new Error(`${dist} exists already`);
+const fresh = `${dist}.new-${process.pid}`;
+const old = `${dist}.old-${process.pid}`;
 
 /**
  * A process keeps its source in memory, with two bytes for each character if a single one needs
@@ -154,8 +156,8 @@ try {
   const wasm = new URL('libpg-query.wasm', import.meta.resolve('libpg-query'));
   copyFileSync(wasm, `${fresh}/libpg-query.wasm`);
   writeFileSync(`${fresh}/BUILD`, hashOfPrograms());
-  if (existsSync(at('dist'))) renameSync(at('dist'), old);
-  renameSync(fresh, at('dist'));
+  if (existsSync(dist)) renameSync(dist, old);
+  renameSync(fresh, dist);
 } finally {
   rmSync(fresh, { recursive: true, force: true });
   rmSync(old, { recursive: true, force: true });

@@ -107,6 +107,7 @@ async function buildProgram(
     'after',
     `
 PGORBIT_HOME (default ~/.pgorbit) says where pgorbit keeps its clusters.
+With the .deb or the tarball, root's default is /var/lib/pgorbit, unless ~/.pgorbit has clusters.
 Exit codes: 0 done, 1 failed, 2 wrong use, 3 refused because it would be unsafe, 4 timed out.
 
 Begin with:

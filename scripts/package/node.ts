@@ -1,0 +1,52 @@
+/** Checks that a Node can go into a package, and finds out what it needs of a machine. */
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { outputOf } from './output.ts';
+
+export interface NodeBuild {
+  program: string;
+  license: string;
+}
+
+const HINT = 'Unpack a build from nodejs.org, and name its bin/node with --node.';
+
+/** The libraries that every distribution has, with their Debian packages. */
+const SYSTEM_LIBRARIES: Readonly<Record<string, string>> = {
+  'libc.so.6': 'libc6',
+  'libdl.so.2': 'libc6',
+  'libm.so.6': 'libc6',
+  'libpthread.so.0': 'libc6',
+  'librt.so.1': 'libc6',
+  'libatomic.so.1': 'libatomic1',
+  'libgcc_s.so.1': 'libgcc-s1',
+  'libstdc++.so.6': 'libstdc++6',
+};
+
+/** The libraries in the output of ldd. Pure. */
+const librariesIn = (ldd: string): string[] => ldd.match(/(?<=^\t)lib\S+(?= =>)/gm) ?? [];
+
+export function examineNode(path: string): NodeBuild {
+  // The path may be that of a version manager's script.
+  const answer = outputOf(path, ['-p', 'process.arch + " " + process.execPath']);
+  const program = new RegExp(`^${process.arch} (/.*)\n$`).exec(answer)?.[1];
+  if (program === undefined) throw new Error(`${path} is not a Node for ${process.arch}. ${HINT}`);
+  const others = librariesIn(outputOf('ldd', [program])).filter((one) => !SYSTEM_LIBRARIES[one]);
+  if (others.length > 0)
+    throw new Error(`${path} is not self-contained: it needs ${others.join(', ')}. ${HINT}`);
+  const license = ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/doc/nodejs/copyright']
+    .map((name) => join(dirname(program), '..', name))
+    .find((file) => existsSync(file));
+  if (license === undefined)
+    throw new Error(`Node's LICENSE is missing in ${join(dirname(program), '..')}. ${HINT}`);
+  return { program, license };
+}
+
+/** The Debian packages that these programs and libraries need. */
+export function dependenciesOf(files: readonly string[]): string[] {
+  // What the system's libraries need of each other follows, and is left out.
+  const ldd = files.map((file) => outputOf('ldd', ['-v', file]).split(/^\t\/.*:$/m, 2)).join('\n');
+  const glibc = Math.max(...(ldd.match(/(?<=\(GLIBC_2\.)\d+/g) ?? []).map(Number));
+  return [...new Set(librariesIn(ldd).flatMap((one) => SYSTEM_LIBRARIES[one] ?? []))]
+    .sort()
+    .map((name) => (name === 'libc6' ? `libc6 (>= 2.${glibc})` : name));
+}
