@@ -34,6 +34,8 @@ const FEATURES = {
   undo: '0.3.0',
   'add-backup': '0.3.0',
   'manual-reinit': '0.4.0',
+  /** Coordinators need no function that reads tables as a superuser. */
+  'full-views': '0.4.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

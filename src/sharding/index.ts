@@ -4,10 +4,10 @@
  */
 export { SET_UP_CATALOG, SET_UP_GTM, SET_UP_NODES } from './catalog/catalog.sql.ts';
 export { OwnerScope } from './catalog/owner-scope.ts';
-export { REPAIR_SETTING, SET_UP_DATANODE, SET_UP_MOVES } from './catalog/datanode.sql.ts';
+export { REPAIR_SETTING, SET_UP_MOVES } from './catalog/datanode.sql.ts';
 export { CHANNEL } from './catalog/definitions.sql.ts';
 export { familyOf, placeExpression, type Distribution } from './catalog/distribution.ts';
-export { guardOldTables } from './catalog/guards.sql.ts';
+export { DatanodeSetUp } from './catalog/set-up.ts';
 export {
   holdDefinitions,
   listDatanodes,

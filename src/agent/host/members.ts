@@ -131,6 +131,7 @@ export class HostMembers {
   #current = false;
   /** How far each group's WAL is archived, as the leading agent last reported. */
   readonly #archived = new Map<string, WalPosition>();
+  #agents: StatusDocument['agents'] = [];
   readonly #drills = new Set<string>();
   /** Aborts detachments and drills when the agent stops. */
   readonly #detaching = new AbortController();
@@ -259,8 +260,9 @@ export class HostMembers {
     );
   }
 
-  /** Records how far each group's WAL is archived, according to the leading agent's status. */
-  archived({ groups }: StatusDocument): void {
+  /** Records how far each group's WAL is archived, and the agents' releases, from the leading agent's status. */
+  noteStatus({ groups, agents }: StatusDocument): void {
+    this.#agents = agents;
     for (const { name, archive } of groups) {
       if (archive?.timeline != null && archive.lsn !== null)
         this.#archived.set(name, { timeline: archive.timeline, lsn: archive.lsn });
@@ -442,6 +444,7 @@ export class HostMembers {
       orders,
       onReport: () => this.#reported(),
       archived: () => this.#archived.get(record.group) ?? null,
+      agents: () => this.#agents,
     };
     const charge = detached?.done
       ? runDetached(options, detached.owner)

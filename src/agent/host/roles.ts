@@ -2,6 +2,7 @@
  * How a host runs a member of each role. A new role needs one more row in ROLES. A process that
  * serves a group without being a member belongs in services.ts.
  */
+import type { HostRelease } from '../../contract/release.ts';
 import type { MemberEnvironment, Orders } from '../../members/orders.ts';
 import type { Member } from '../../members/postgres/member.ts';
 import { DetachedRunner } from '../../members/postgres/detached-runner.ts';
@@ -41,6 +42,8 @@ export interface RoleOptions {
   onReport: () => void;
   /** How far the group's WAL is archived; null if not known. */
   archived: () => WalPosition | null;
+  /** The releases of the cluster's agents; empty if not known. */
+  agents: () => readonly HostRelease[];
 }
 
 /** A member that runs on this host. */
@@ -55,9 +58,9 @@ export interface HostedMember {
 
 type Run = (options: RoleOptions) => HostedMember;
 
-const runPostgres: Run = ({ place, environment, orders, onReport, archived }) => {
+const runPostgres: Run = ({ place, environment, orders, onReport, archived, agents }) => {
   const runner = new MemberRunner(place, environment, orders, onReport);
-  const views = showViews(runner);
+  const views = showViews(runner, agents);
   const tidy = tidyAfterUndo(runner);
   const rehearse = rehearsePromise(runner);
   return {

@@ -17,7 +17,7 @@ test('the database postgres gets the views after an adoption, in which its name 
     environment: { secrets },
     sql: () => ({ query }),
   };
-  const upkeep = showViews({ member } as unknown as MemberRunner);
+  const upkeep = showViews({ member } as unknown as MemberRunner, () => []);
   await upkeep();
   delete secrets.adoption;
   await upkeep();

@@ -2,6 +2,8 @@
  * The periodic upkeep of a running member: the pgorbit views in every database, the remains of
  * undos, and the WAL that other members or the archive still need.
  */
+import type { HostRelease } from '../../contract/release.ts';
+import { DatanodeSetUp } from '../../sharding/index.ts';
 import { SqlSession, type Sql } from '../../engine/sql.ts';
 import { dropUnfinished } from '../../engine/undo/unfinished.ts';
 import { toReport } from '../../system/errors.ts';
@@ -23,11 +25,13 @@ const REHEARSAL_MS = 1_000;
  * Creates the pgorbit views. Only the primary does this: the other members get them through its
  * WAL, and new databases copy them from template1.
  */
-export function showViews({ member }: MemberRunner): Upkeep {
+export function showViews({ member }: MemberRunner, agents: () => readonly HostRelease[]): Upkeep {
+  const datanode = new DatanodeSetUp();
   const known = new Set<number>();
   const told = new Set<string>();
   let knownIn = 0;
   return async () => {
+    datanode.observe(agents(), performance.now());
     if (member.orders.goal.kind !== 'primary' || member.observation?.inRecovery !== false) return;
     // After a major upgrade, members/postgres/after-upgrade.ts does it first.
     if (member.orders.unfinishedUpgrade !== undefined) return;
@@ -39,7 +43,12 @@ export function showViews({ member }: MemberRunner): Upkeep {
     // During an adoption, `postgres` stands for the database in the source's URI. The real one, on
     // which routers depend, must not count as done.
     const done = member.environment.secrets.adoption === undefined ? known : new Set<number>();
-    for (const { database, error } of await installViews(connect, done, member.orders.spec)) {
+    for (const { database, error } of await installViews(
+      connect,
+      done,
+      member.orders.spec,
+      datanode,
+    )) {
       if (told.has(database)) continue;
       told.add(database);
       member.tell({

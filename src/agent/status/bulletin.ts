@@ -78,7 +78,7 @@ export class Bulletin {
     this.newest = document;
     this.#receivedAt = this.#options.now();
     onNews();
-    members.archived(document);
+    members.noteStatus(document);
     return this.#feed.update(document, events.newest(), members.dataFolders());
   }
 }

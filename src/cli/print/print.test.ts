@@ -344,6 +344,12 @@ describe('renderStatus', () => {
     expect(renderStatus(lost, PLAIN)).toContain('the agent of h2 (10.0.0.2:7400) does not answer');
     expect(renderStatus(lost, PLAIN)).toContain('Cluster shop: degraded');
     expect(renderStatus(lost, PLAIN)).toContain('! the older release 0.1.0 of pgorbit runs on h2');
+    const warning = '! until pgorbit is upgraded on h2, a role';
+    const groups = lost.groups.map((group) => ({ ...group, sharding: { datanodes: [] } }));
+    const agents = lost.agents.map((agent) => ({ ...agent, release: '0.4.0' }));
+    expect(renderStatus({ ...lost, groups }, PLAIN)).toContain(warning);
+    expect(renderStatus({ ...lost, groups, agents }, PLAIN)).not.toContain(warning);
+    expect(renderStatus(lost, PLAIN)).not.toContain(warning);
   });
 });
 

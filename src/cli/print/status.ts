@@ -14,7 +14,7 @@ import type { Style } from './style.ts';
 import { renderTable, type Cells } from './table.ts';
 import { formatBytes, formatMs, formatTime } from '../../common/units.ts';
 import { onlyFollows } from '../../decide/adoption/view.ts';
-import { isOlder, RELEASE } from '../../contract/release.ts';
+import { isOlder, lacking, RELEASE } from '../../contract/release.ts';
 import { unenforcedText } from '../../manifest/access.ts';
 import { sentenceOf } from '../../model/operation.ts';
 import { lockWaitsOf } from '../../decide/health/locks.ts';
@@ -28,6 +28,7 @@ export function renderStatus(status: StatusDocument, style: Style): string {
     siteLines(status, style),
     adoptionLines(status, style),
     releaseLines(status, style) +
+      datanodeLine(status, style) +
       agentLines(status, style) +
       credentialLine(status, style) +
       overbookedLines(status, style) +
@@ -121,6 +122,14 @@ function releaseLines(status: StatusDocument, style: Style): string {
       return `${style.yellow('!')} the older release ${release} of pgorbit runs on ${hosts.map(({ host }) => host).join(', ')}: install ${newest} there, and run \`pgorbit up\`\n`;
     })
     .join('');
+}
+
+function datanodeLine({ agents, groups }: StatusDocument, style: Style): string {
+  const hosts = lacking(agents, 'full-views').flatMap(({ host, release }) =>
+    release === null ? [] : host,
+  );
+  if (hosts.length === 0 || groups.every(({ sharding }) => sharding === undefined)) return '';
+  return `${style.yellow('!')} until pgorbit is upgraded on ${hosts.join(', ')}, a role that creates tables and functions could become a superuser on the datanodes\n`;
 }
 
 /** Returns a line for each agent that does not answer, or is recovering. */

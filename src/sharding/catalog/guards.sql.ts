@@ -6,6 +6,7 @@
 import type { Sql } from '../../engine/sql.ts';
 import { FIRST_USER_OID } from './definitions.sql.ts';
 import { OWN_STATEMENT } from './proofs.ts';
+import { FULL_VIEW } from './views.sql.ts';
 import { withoutTriggers } from '../../engine/event-triggers.ts';
 
 /**
@@ -95,6 +96,7 @@ const isNoMember = (row: string): string =>
 const NEEDS_GUARDS = `relkind in ('r', 'p', 'm') and relpersistence <> 't' and c.oid >= ${FIRST_USER_OID}
   and relnamespace <> 'pg_catalog'::regnamespace and ${isNoMember('c')}`;
 const HAS_GUARDS = `exists (select from pg_statistic_ext where stxrelid = c.oid and stxname = 'pgxc_code_' || c.oid)`;
+const LACKS_FULL_VIEW = `relkind <> 'm' and to_regclass('${FULL_VIEW}' || c.oid) is null`;
 
 /** The users' event triggers do not fire for these statements, because of session_replication_role. */
 const INSTALL = `
@@ -110,6 +112,7 @@ begin
     execute format('create or replace trigger pgxc_code before insert or truncate on %s
       when (pgxc_check_caller()) execute function pgxc_refuse_key()', relation);
   end loop;
+  perform pgxc_create_full_view(relation) from pg_class c where oid = relation and ${NEEDS_GUARDS} and ${LACKS_FULL_VIEW};
   -- CREATE TABLE LIKE copies the guard of the other table.
   for one in select stxnamespace::regnamespace as schema, stxname from pg_statistic_ext where stxrelid = relation
     and stxnamespace <> 'pg_catalog'::regnamespace and (pg_get_statisticsobjdef_expressions(oid))[1] ~ '^pgxc_check_(caller|reader)[(]'
@@ -168,7 +171,7 @@ do $$ begin
   end if;
 end $$;`;
 
-/** For each database of a datanode, after SET_UP_PROOFS. */
+/** For each database of a datanode, after SET_UP_PROOFS and SET_UP_VIEWS. */
 export const SET_UP_GUARDS = CHECKS + INSTALL;
 
 /**
@@ -180,7 +183,7 @@ export const SET_UP_GUARDS = CHECKS + INSTALL;
 export async function guardOldTables(datanode: Sql): Promise<void> {
   await datanode.query('set search_path = pg_catalog, pg_temp');
   const tables = await datanode.query<{ oid: number }>(
-    `select oid from pg_class c where ${NEEDS_GUARDS} and not ${HAS_GUARDS}`,
+    `select oid from pg_class c where ${NEEDS_GUARDS} and (not ${HAS_GUARDS} or ${LACKS_FULL_VIEW})`,
   );
   for (const { oid } of tables)
     await datanode.query(

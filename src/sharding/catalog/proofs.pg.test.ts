@@ -5,14 +5,15 @@ import { join } from 'node:path';
 import type { Client } from 'pg';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { buildRelease, missingRelease } from '../../../test/support/releases.ts';
-import { withoutTriggers } from '../../engine/event-triggers.ts';
 import { quoteLiteral } from '../../engine/quote.ts';
 import { failure } from '../../router/testing/test-router.ts';
+import { loadParser } from '../../router/sql/statement.ts';
 import { startRelease } from '../testing/releases.ts';
 import { TestShards } from '../testing/test-shards.ts';
-import { SET_UP_DATANODE } from './datanode.sql.ts';
+import { READ_ALL } from './earlier.sql.ts';
+import { within } from './servers.ts';
+import { DatanodeSetUp } from './set-up.ts';
 import { STAND_IN } from './stand-ins.sql.ts';
-import { READ_ALL } from './views.sql.ts';
 
 const RELEASE = '766d79d2';
 const DATANODES = ['dn1', 'dn2', 'dn3'];
@@ -25,7 +26,24 @@ const valueOf = async (client: Client, text: string): Promise<unknown> =>
 describe.skipIf(missing)(`an upgraded datanode${missing ? ` (${missing})` : ''}`, () => {
   let shards: TestShards;
   let earlier: Client;
+  let current: Client;
   let formerSecret: unknown;
+  const beside = new TestShards();
+  const setUp = new DatanodeSetUp();
+
+  async function upgrade(): Promise<void> {
+    for (const node of DATANODES) await within(shards.sqlOf(node), (sql) => setUp.run(sql, 5));
+  }
+  function isDue(release: string | null, now: number): boolean {
+    setUp.observe(
+      [
+        { host: 'h1', release: '0.4.0' },
+        { host: 'h2', release },
+      ],
+      now,
+    );
+    return setUp.isOutdated(5);
+  }
 
   async function direct(role: string, node = 'dn1'): Promise<Client> {
     const client = await shards.connect({ port: shards.servers.get(node)!.port });
@@ -33,7 +51,7 @@ describe.skipIf(missing)(`an upgraded datanode${missing ? ` (${missing})` : ''}`
     return client;
   }
   const secret = async (): Promise<unknown> =>
-    valueOf(await direct('pgorbit_monitor'), 'select secret from pgxc_secret');
+    valueOf(await direct('pgorbit_monitor'), 'select pgxc_read_secret()');
   async function withProof(known: unknown): Promise<Client> {
     const client = await direct('dumper');
     const pid = await valueOf(client, 'select pg_backend_pid()');
@@ -58,21 +76,29 @@ describe.skipIf(missing)(`an upgraded datanode${missing ? ` (${missing})` : ''}`
       create table r (n float8) distribute by replication; grant insert on r to app`);
     await work(earlier);
     formerSecret = await valueOf(await direct('dumper'), 'table pgxc_secret');
-    for (const node of [...DATANODES, ...DATANODES])
-      await (await direct('ann', node)).query(withoutTriggers(SET_UP_DATANODE));
+    await loadParser();
+    for (const [name, server] of shards.servers) beside.servers.set(name, server);
+    current = await shards.connect({ port: await beside.addCoordinator({}) });
+    await work(current);
+    await upgrade();
+    await upgrade();
   });
-  afterAll(() => shards?.stop());
+  afterAll(async () => {
+    beside.servers.clear();
+    await beside.stop();
+    await shards?.stop();
+  });
 
   it('serves the old and the new connections of that coordinator', async () => {
     const later = await shards.connect({ options: '-c work_mem=5MB' });
-    expect([await work(earlier), await work(later)]).toEqual(['45xy', '45xy']);
+    for (const client of [earlier, later, current]) expect(await work(client)).toBe('45xy');
     for (const node of DATANODES)
-      expect(await shards.servers.get(node)!.value('select count(*) from r')).toBe('3');
+      expect(await shards.servers.get(node)!.value('select count(*) from r')).toBe('5');
   });
 
   it('hides its secret from a role that reads all tables, and takes the former one no more', async () => {
     const client = await withProof(formerSecret);
-    expect(await valueOf(client, 'select pgxc_is_coordinator()')).toBe(false);
+    expect(await failure(client.query('select pgxc_is_coordinator()'))).toBe('40001');
     for (const text of ['table pgxc_secret', 'select pgxc_read_secret()'])
       expect(await failure(client.query(text))).toBe(DENIED);
   });
@@ -96,6 +122,43 @@ describe.skipIf(missing)(`an upgraded datanode${missing ? ` (${missing})` : ''}`
     await expect(client.query(standIn)).rejects.toThrow('system catalog');
   });
 
+  it('drops the earlier objects and the former secret a minute after the last upgrade', async () => {
+    expect([
+      isDue('0.3.0', 0),
+      isDue(null, 1e5),
+      isDue('0.4.0', 2e5),
+      isDue('0.4.0', 2.5e5),
+    ]).not.toContain(true);
+    expect(isDue('0.4.0', 2.6e5)).toBe(true);
+    await upgrade();
+    expect(isDue('0.4.0', 3e5)).toBe(false);
+    const left =
+      "select concat(to_regproc('pgxc_read_all'), to_regclass('pgxc_secret'), count(*)) from pgxc_former_secret";
+    expect(await shards.servers.get('dn1')!.value(left)).toBe('0');
+    expect(await work(current)).toBe('45xy');
+    const byProcessId = await withProof(await secret());
+    expect(await failure(byProcessId.query('select pgxc_is_coordinator()'))).toBe('40001');
+  });
+
+  it('can go back to that release, and be upgraded again', async () => {
+    const file = join(await buildRelease(RELEASE), 'src/sharding/catalog/datanode.sql.ts');
+    const { SET_UP_DATANODE } = (await import(file)) as { SET_UP_DATANODE: string };
+    for (const node of DATANODES) await (await direct('ann', node)).query(SET_UP_DATANODE);
+    expect(await work(await shards.connect({ port: await shards.addCoordinator({}) }))).toBe(
+      '45xy',
+    );
+    await upgrade();
+    expect(await work(current)).toBe('45xy');
+  });
+
+  it('serves a host that joins with that release', async () => {
+    expect(isDue('0.3.0', 4e5)).toBe(true);
+    await upgrade();
+    expect(await work(await shards.connect({ port: await shards.addCoordinator({}) }))).toBe(
+      '45xy',
+    );
+  });
+
   it('draws one secret if it has none, as after a failover', async () => {
     const before = await secret();
     await rm(join(shards.servers.get('dn1')!.data, 'pg_stat_tmp/pgorbit_secret'));
@@ -115,6 +178,6 @@ it('binds a proof to the start of its process, since a process ID returns', asyn
   const [, pid, proof] = /\[(\d+)\].*pgorbit.proof = '(\w+)'/.exec(datanode.log)!;
   const signed =
     await datanode.value(`select format('%s@%s %s', pid, extract(epoch from backend_start), secret)
-    from pg_stat_activity, pgxc_secret where pid = ${pid}`);
+    from pg_stat_activity, pgxc_read_secret() as secret where pid = ${pid}`);
   expect(proof).toBe(hash('sha256', signed));
 });

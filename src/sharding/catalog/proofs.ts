@@ -13,6 +13,9 @@ import { UpstreamError } from '../../wire/client.ts';
  * may not have. The code that a client runs can read the proof, but can't change current_query().
  */
 export const OWN_STATEMENT = '/* pgorbit ';
+/** Matches the English error context of a function if stored code has called the statement. */
+export const CALLER = String.raw`E'\n(?!(unnamed )?portal)'`;
+const CHECK = 'select pg_catalog.pgxc_is_coordinator()';
 const SETTING = 'pgorbit.proof';
 
 /** Backups leave this folder out. */
@@ -44,27 +47,29 @@ begin
 end $$;
 revoke all on function pg_catalog.pgxc_read_secret from public;`;
 
+/** Whether the database has the objects of earlier.sql.ts. */
+export const SERVES_EARLIER = "(to_regclass('pg_catalog.pgxc_secret') is not null)";
+
 /**
- * Coordinators take the first row of pgxc_secret, which needs the privilege on its function. In earlier
- * releases it was a table. That secret stays valid only for the connections that were open when it was
- * replaced, because a coordinator checks the proof of a connection only once.
+ * The valid secrets, beginning with the current one. That of an earlier release is valid only for the
+ * connections that were open when it was replaced: its coordinators check a connection's proof only once.
  */
-const VALID_SECRETS = `
+export const SECRETS = `select pgxc_read_secret() as secret union all select secret from pgxc_former_secret
+  where replaced > (select backend_start from pg_stat_get_activity(pg_backend_pid()))`;
+const IS_IN_TABLE =
+  "exists (select from pg_class where oid = to_regclass('pg_catalog.pgxc_secret') and relkind = 'r')";
+
+/** The table is renamed, so that the snapshots of open transactions see its row. */
+const REPLACE_SECRET = `
 do $$ begin
-  case (select relkind from pg_class where oid = to_regclass('pg_catalog.pgxc_secret'))
-  when 'v' then
-    return;
-  when 'r' then
+  if ${IS_IN_TABLE} then
     set local lock_timeout = '500ms';
+    drop table if exists pg_catalog.pgxc_former_secret;
     alter table pg_catalog.pgxc_secret rename to pgxc_former_secret;
     execute format('alter table pg_catalog.pgxc_former_secret add replaced timestamptz default %L', clock_timestamp());
-  else
-    create table pg_catalog.pgxc_former_secret (secret text, replaced timestamptz);
-  end case;
-  create view pg_catalog.pgxc_secret as select pgxc_read_secret() as secret
-    union all select secret from pgxc_former_secret
-    where replaced > (select backend_start from pg_stat_get_activity(pg_backend_pid()));
+  end if;
 end $$;
+create table if not exists pg_catalog.pgxc_former_secret (secret text, replaced timestamptz);
 select pgxc_read_secret() is null;`;
 
 /** For each database of a datanode. It is the first part of a superuser's transaction. */
@@ -73,13 +78,12 @@ set local allow_system_table_mods = on;
 set local client_min_messages = warning;
 set local search_path = pg_catalog, pg_temp;
 ${SECRET}
-${VALID_SECRETS}
+${REPLACE_SECRET}
 
 do $$ begin
   if not has_database_privilege('pgorbit_monitor', current_database(), 'connect') then
     execute format('grant connect on database %I to pgorbit_monitor', current_database());
   end if;
-  grant select on pg_catalog.pgxc_secret to pgorbit_monitor;
   grant execute on function pg_catalog.pgxc_read_secret to pgorbit_monitor;
 exception when undefined_object then null; end $$;
 
@@ -90,12 +94,20 @@ begin
 end $$;
 grant execute on function pg_catalog.pgxc_connection_id to public;
 
--- Coordinators of earlier releases name only the process ID.
+-- Coordinators of earlier releases name only the process ID. A proof that has lost its validity is an
+-- error, because triggers would otherwise stop reporting rows without a word.
 create or replace function pg_catalog.pgxc_is_coordinator() returns bool stable security definer
 language plpgsql set search_path = pg_catalog, pg_temp as $$
+declare
+  proof text := current_setting('${SETTING}', true);
 begin
-  return exists (select from pgxc_secret, unnest(array[pgxc_connection_id(), pg_backend_pid()::text]) as id
-    where encode(sha256(convert_to(id || ' ' || secret, 'UTF8')), 'hex') = current_setting('${SETTING}', true));
+  perform from (${SECRETS}) as valid,
+    unnest(array[pgxc_connection_id(), case when ${SERVES_EARLIER} then pg_backend_pid()::text end]) as id
+  where encode(sha256(convert_to(id || ' ' || secret, 'UTF8')), 'hex') = proof;
+  if not found and proof <> '' and current_query() <> format('set local ${SETTING} = %L; ${CHECK}', proof) then
+    raise serialization_failure using message = 'the secret of the coordinators has been replaced', hint = 'Run the transaction again.';
+  end if;
+  return found;
 end $$;`;
 
 interface Secret {
@@ -134,11 +146,10 @@ export class Proofs {
           ? (await backend.run('select pg_catalog.pgxc_connection_id()'))[0]![0]
           : backend.connection.pid;
         const proof = `set local ${SETTING} = '${hash('sha256', `${id} ${secret.value}`)}'`;
-        const [[isValid] = []] = await backend.run(
-          `${proof}; select pg_catalog.pgxc_is_coordinator()`,
-        );
+        const [[isValid] = []] = await backend.run(`${proof}; ${CHECK}`);
         if (isValid === 't') {
-          this.#proofs.set(backend, proof);
+          // The secret of an earlier release ends with the upgrade.
+          if (secret.hasConnectionIds) this.#proofs.set(backend, proof);
           return proof;
         }
       }
@@ -156,12 +167,15 @@ export class Proofs {
     let backend: Backend | undefined;
     try {
       backend = await this.#connect(node);
-      const [[value, hasIds] = []] = await backend.run(
-        "select secret, pg_catalog.to_regproc('pg_catalog.pgxc_connection_id') is not null from pg_catalog.pgxc_secret",
+      const hasConnectionIds =
+        (await backend.run(`set search_path = pg_catalog, pg_temp; select where ${IS_IN_TABLE}`))
+          .length === 0;
+      const [[value] = []] = await backend.run(
+        hasConnectionIds ? 'select pgxc_read_secret()' : 'table pgxc_secret',
       );
-      return { value: value!, hasConnectionIds: hasIds === 't' };
+      return { value: value!, hasConnectionIds };
     } catch (error) {
-      // undefined_table, or insufficient_privilege after REVOKE CONNECT, which the agent undoes.
+      // undefined_function, or insufficient_privilege after REVOKE CONNECT, which the agent undoes.
       if (error instanceof UpstreamError && error.state.startsWith('42')) return null;
       throw error;
     } finally {

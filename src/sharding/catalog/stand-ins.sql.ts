@@ -4,7 +4,7 @@
  * function, a view lends rights without changing the role that runs triggers and constraints. It is
  * dropped in the same transaction, so no other session ever sees it.
  */
-import { OWN_STATEMENT } from './proofs.ts';
+import { CALLER, OWN_STATEMENT } from './proofs.ts';
 
 /** The beginning of the statements that call these functions. They run no code of users. */
 export const STAND_IN = `${OWN_STATEMENT}stand-in */`;
@@ -33,14 +33,14 @@ end $$;`;
  * This stand-in needs no privilege on the table, and no policy applies: the first copy has checked
  * both. The planner evaluates its condition, which keeps stored code from using it.
  */
-const FOR_COPIES = String.raw`
+const FOR_COPIES = `
 create or replace function pg_catalog.pgxc_has_no_caller() returns bool immutable security definer
 ${PLPGSQL} set lc_messages = 'C' as $$
 declare
   context text;
 begin
   get diagnostics context = pg_context;
-  if context ~ '\n(?!(unnamed )?portal)' then
+  if context ~ ${CALLER} then
     raise insufficient_privilege using message = 'only coordinators can use this view';
   end if;
   return true;

@@ -2,15 +2,16 @@
  * A view reads its tables with the rights of its owner. These functions keep it so for a view that a
  * coordinator replaces by its query (execute/view-rights.ts).
  */
-import { untrustedPlanningCode } from '../../engine/privileged.ts';
-import { OWN_STATEMENT } from './proofs.ts';
+import { CALLER, OWN_STATEMENT } from './proofs.ts';
 
-/** The beginning of a statement that calls pgxc_read_all(). */
-export const READ_ALL = `${OWN_STATEMENT}read */`;
+/** The beginning of a statement that reads a full view. */
+export const READ_FULL_VIEW = `${OWN_STATEMENT}view */`;
+/** The name of a table's full view, without the table's OID. */
+export const FULL_VIEW = 'pg_catalog.pgxc_full_';
 
 /**
  * For the gtm. Says how the current role gets the rows of a table that the view's owner sees: `reader`
- * with its own rights, `all` with pgxc_read_all(), or `none` if other policies apply to the owner.
+ * with its own rights, `all` through its full view, or `none` if other policies apply to the owner.
  */
 export const VIEW_RIGHTS = `
 create or replace function pg_catalog.pgxc_view_rights(view oid, relation oid) returns text
@@ -30,66 +31,47 @@ begin
   ) then 'reader' else 'none' end;
 end $$;`;
 
-/** Being volatile, this check sees what was committed while it waited for its lock. */
-const CHECK_PLANNING = `
-create or replace function pg_catalog.pgxc_check_planning(relation regclass) returns void
-language plpgsql set search_path = pg_catalog, pg_temp set jit = off as $$
+const gate = (name: string, volatility: string): string => `
+create or replace function pg_catalog.${name}() returns bool ${volatility} security definer
+language plpgsql set search_path = pg_catalog, pg_temp set lc_messages = 'C' as $$
 declare
-  culprit regprocedure;
+  context text;
 begin
-  execute format('lock %s in access share mode', relation);
-  culprit := ${untrustedPlanningCode('relation')};
-  if culprit is not null then
-    raise feature_not_supported using
-      message = format('a view cannot read table %s with the rights of its owner', relation),
-      detail = format('An index, a statistics object or a partition key uses function %s, which would run as a superuser.', culprit),
-      hint = 'Make a superuser the owner of the function, or let the role read the table itself.';
-  end if;
-end $$;`;
-
-const NAME = '(?:"[^"]*")+';
-/** The form of `Part.through.all`. It captures the columns with their casts, ONLY, and the table. */
-const REQUEST = `^select ((?:[^"]|"[^"]*")*) from (only )?(${NAME}[.]${NAME})$`;
-
-/**
- * Returns the query for a request, of which it takes only the names of a table and of its columns. A
- * domain that is NOT VALID is read as its base type, as in pgxc_type_of_copy().
- */
-const QUERY_FOR = `
-create or replace function pg_catalog.pgxc_query_for(request text) returns text
-language plpgsql set search_path = pg_catalog, pg_temp set jit = off as $$
-declare
-  parts text[] := regexp_match(request, '${REQUEST}');
-  relation regclass := parts[3];
-  list text;
-begin
-  perform from pg_identify_object('pg_class'::regclass, relation, 0) where type = 'table' and not starts_with(schema, 'pg_');
-  if not found then
-    raise insufficient_privilege using message = 'only columns of a distributed table can be read for a view';
-  end if;
-  perform pgxc_check_planning(relation);
-  select string_agg(concat(token[1], (
-    with recursive types(id, modifier, is_lost) as (
-      select atttypid, atttypmod, false from pg_attribute where attrelid = relation and attname = (parse_ident(token[1]))[1]::name
-      union all
-      select typbasetype, typtypmod, is_lost or exists (select from pg_constraint where contypid = id and not convalidated)
-      from types join pg_type on oid = id and typtype = 'd')
-    select '::' || format_type(id, modifier) from types join pg_type on oid = id
-    where is_lost and typtype <> 'd' and typnamespace = 'pg_catalog'::regnamespace)), ', ' order by place)
-  into list from regexp_matches(parts[1], '(${NAME})(::)?', 'g') with ordinality as tokens(token, place) where token[2] is not null;
-  return format('select %s from %s%s', coalesce(list, 'null::text'), parts[2], relation);
-end $$;
-revoke all on function pg_catalog.pgxc_query_for from public;`;
-
-/** For each database of a datanode. Being stable, it uses the snapshot of the calling statement. */
-export const SET_UP_VIEWS = `${CHECK_PLANNING}
-${QUERY_FOR}
-
-create or replace function pg_catalog.pgxc_read_all(query text) returns setof record stable security definer
-language plpgsql set search_path = pg_catalog, pg_temp set constraint_exclusion = off as $$
-begin
-  if not (starts_with(current_query(), '${READ_ALL}') and pgxc_is_coordinator()) then
+  get diagnostics context = pg_context;
+  if (context !~ ${CALLER} and starts_with(current_query(), '${READ_FULL_VIEW}') and pgxc_is_coordinator()) is not true then
     raise insufficient_privilege using message = 'only coordinators can read the tables of a view';
   end if;
-  return query execute '${READ_ALL} ' || pgxc_query_for(query);
-end $$;`;
+  return true;
+end $$;
+grant execute on function pg_catalog.${name} to public;`;
+
+/**
+ * Each table on a datanode has a *full view*, which shows all its rows to a coordinator's own statements.
+ * Unlike a function, a view lends rights without changing the role that plans and runs the query. It
+ * is permanent, because a read-only transaction could not create it. It has the row as one value, so that
+ * it hinders no ALTER TABLE, and is dropped with its table.
+ *
+ * One condition stops the planner before it shows statistics to a user's operator. The other one stops
+ * stored code that executes the coordinator's prepared statement, or fetches from its portal.
+ */
+export const SET_UP_VIEWS = `${gate('pgxc_may_plan', 'immutable')}${gate('pgxc_may_read', 'stable')}
+
+create or replace function pg_catalog.pgxc_create_full_view(relation regclass) returns void
+language plpgsql set search_path = pg_catalog, pg_temp set allow_system_table_mods = on as $$
+declare
+  name text := '${FULL_VIEW}' || relation::oid;
+  view oid;
+begin
+  execute format('create view %1$s as select (t.*)::%2$s as whole, tableoid = %3$L as is_own from %4$s t
+    where pgxc_may_plan() and pgxc_may_read()', name, (select reltype::regtype from pg_class where oid = relation), relation::oid, relation);
+  view := name::regclass;
+  -- Default privileges may have granted more.
+  execute format('revoke all on %1$s from public %2$s; grant select on %1$s to public', name, (
+    select string_agg(', ' || grantee::regrole, '') from pg_class, aclexplode(relacl) where oid = view and grantee not in (0, relowner)));
+  insert into pg_init_privs select oid, tableoid, 0, 'i', relacl from pg_class where oid = view;
+  delete from pg_depend where classid = 'pg_class'::regclass and objid = view;
+  delete from pg_depend where classid = 'pg_rewrite'::regclass and objid = (select oid from pg_rewrite where ev_class = view)
+    and deptype = 'n' and refclassid <> 'pg_proc'::regclass;
+  insert into pg_depend values ('pg_class'::regclass, view, 0, 'pg_class'::regclass, relation, 0, 'a');
+end $$;
+revoke all on function pg_catalog.pgxc_create_full_view from public;`;

@@ -5,6 +5,7 @@ import { Late, type Hold } from './barrier.ts';
 import { preparedGids, UNFINISHED_MS, unfinishedCommit } from './commits.ts';
 import type { Context, Snapshot } from '../session/context.ts';
 import { bind, close, execute, parse, SYNC } from '../session/exchange.ts';
+import type { Part } from '../plan/planner.ts';
 import { SqlText } from '../plan/sql-text.ts';
 import { GTM, onAll } from '../nodes.ts';
 
@@ -121,7 +122,7 @@ export interface Reading {
  */
 export async function readTogether(
   context: Context,
-  queries: readonly { query: string; nodes: readonly string[] }[],
+  queries: readonly Pick<Part, 'query' | 'nodes' | 'withRights'>[],
 ): Promise<Reading[][]> {
   const { transaction, barrier, snapshot } = context;
   if (queries.length === 0) return [];
@@ -133,8 +134,8 @@ export async function readTogether(
   const sendAll = (messages: (name: string, query: string) => Buffer[]): Promise<unknown> =>
     onAll(
       [...backends].map(([node, backend]) => {
-        const all = queries.flatMap(({ query, nodes }, i) =>
-          nodes.includes(node) ? messages(nameOf(i), query) : [],
+        const all = queries.flatMap(({ query, nodes, withRights }, i) =>
+          nodes.includes(node) ? messages(nameOf(i), withRights?.get(node) ?? query) : [],
         );
         return backend.exchange(Buffer.concat([...all, SYNC]), ignore);
       }),

@@ -1,7 +1,6 @@
 /** Fits the columns of a table that is copied for a statement to the role and to the rows. */
 import { quoteIdent } from '../../engine/quote.ts';
 import { UpstreamError } from '../../wire/client.ts';
-import { READ_ALL } from '../catalog/views.sql.ts';
 import { beginIsolated } from '../commit/snapshot.ts';
 import { GTM, notSupported, onAll } from '../nodes.ts';
 import type { Part, WithParts } from '../plan/planner.ts';
@@ -59,7 +58,7 @@ async function withDomains(part: Part, context: Context): Promise<Part> {
     (await transaction.on(node)).backend.run(`select ${casts.join(', ')} from (${query}) as part`);
   // No constraint of a user may run in a statement that has the rights of a view's owner.
   const isValid =
-    !query.startsWith(READ_ALL) &&
+    part.withRights === undefined &&
     (await transaction.undoable(false, async (undo) => {
       try {
         await onAll(part.nodes.map(check));

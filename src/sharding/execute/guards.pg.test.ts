@@ -362,26 +362,47 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
       expect(await run('table total').catch(({ code }) => code)).toEqual(expected);
     });
 
-    it('gives those rights to nothing but the statements of coordinators', async () => {
-      const call = "pg_catalog.pgxc_read_all('select id from public.t') as rows(id int)";
-      await run(
-        hidden(
-          'f() returns int8',
-          `declare n int; begin execute $x$select count(*) from pg_catalog.pg$x$ || $x$${call.slice(13)}$x$ into n; return n; end`,
-        ),
-      );
+    it('follows the changes of its table, also in a read-only transaction', async () => {
+      await run(`begin; create table p (id int, old int, t int, whole text); create table c (more int) inherits (p);
+        insert into p values (1, 1, 1, 'a'); insert into c values (2, 2, 2, 'b');
+        alter table p drop old, alter t type int8, add is_own int default 7; alter table p rename to q;
+        create view v as select sum(t), max(whole), min(is_own), (select count(*) from only q) from q;
+        grant select on v to reader; commit; begin read only; set local role reader`);
+      expect(await run('table v')).toEqual(['3|b|7|1']);
+      await run('commit; drop view v, total; drop table c, q, t');
+      expect(
+        await cluster.onDatanodes("select count(*) from pg_class where relname ~ '^pgxc_full'"),
+      ).toEqual(await cluster.onDatanodes('select 0'));
+    });
+
+    it.each([
+      "execute 'explain table pg' || 'xc_full_' || 'public.t'::regclass::oid",
+      "execute 'execute pgorbit_part_0' into one",
+    ])('gives those rights to no stored code: %s', async (attempt) => {
+      await run(hidden('f() returns int8', `declare one record; begin ${attempt}; return 0; end`));
       await run(
         'create table mine (id int); insert into mine values (1); grant select on mine to reader',
       );
       await run('set role reader; begin; table total');
-      expect(await failure(run('select f() from mine where id = 1'))).toBe('42501');
+      const call = 'select f() from mine where id = 1';
+      await expect(run(call)).rejects.toThrow('only coordinators can read');
       await run('rollback');
-      expect(await failure(run('/* pgorbit read */ select f() from mine where id = 1'))).toBe(
-        '42501',
-      );
-      expect(
-        await failure(cluster.onDatanodes(`/* pgorbit read */ select count(*) from ${call}`)),
-      ).toBe('42501');
+      expect(await failure(run(`/* pgorbit view */ ${call}`))).toBe('42501');
+    });
+
+    it("gives them neither to its table's expressions, nor to a client of a datanode", async () => {
+      await run(`create function peek() returns void language plpgsql as $$ begin
+          execute 'table pg' || 'xc_full_' || 'public.t'::regclass::oid; end $$;
+        create function f() returns int immutable language plpgsql as $$ begin
+          if current_query() ~ '^/. pgorbit' then perform peek(); end if; return 0; end $$;
+        create statistics s on (id + f()) from t; set role reader`);
+      await expect(run('table total')).rejects.toThrow('only coordinators can read');
+      await within(cluster.shards.sqlOf('dn1'), async (sql) => {
+        const [table] = await sql.query<{ oid: number }>("select 'public.t'::regclass::oid");
+        await expect(sql.query(`/* pgorbit view */ table pgxc_full_${table!.oid}`)).rejects.toThrow(
+          'only coordinators can read',
+        );
+      });
     });
   });
 

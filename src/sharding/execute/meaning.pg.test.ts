@@ -165,36 +165,25 @@ describe.each(suiteVersions(18))('on PostgreSQL %i', (version) => {
   });
 
   it.each([
-    ['create index on p ((id + who()))', REFUSED],
-    ['create index on p1 (id) where id > who()', REFUSED],
-    ['create statistics s on (id + who()) from p1', REFUSED],
-    ['create table p2 partition of p for values in (0) partition by list ((id + who()))', REFUSED],
-    ['create domain d as int check (value > who()); create index on p ((id::d))', REFUSED],
-    [
-      `create domain d as int check (value > who()); create domain e as d; alter table p add count e;
+    'create index on p ((id + who()))',
+    'create index on p1 (id) where id > who()',
+    'create statistics s on (id + who()) from p1',
+    'create table p2 partition of p for values in (0) partition by list ((id + who()))',
+    'create domain d as int check (value > who()); create index on p ((id::d))',
+    `create domain d as int check (value > who()); create domain e as d; alter table p add count e;
       alter domain e add check (value > 0) not valid`,
-      REFUSED,
-    ],
-    [
-      'alter table p add check (id > who()), add n int default who(); create index on p (abs(id))',
-      ['2'],
-    ],
-  ])(
-    "runs no owner's function as a superuser for a view after: %s",
-    async (definition, expected) => {
-      await run(`set role keeper;
+    'alter table p add check (id > who()), add n int default who(); create index on p (abs(id))',
+  ])("runs no owner's function as a superuser for a view after: %s", async (definition) => {
+    await run(`set role keeper;
       create function who() returns int immutable language plpgsql as $$ begin return 0; end $$;
       create table p (id int) partition by list (id); create table p1 partition of p default`);
-      await run(`insert into p values (1), (2); ${definition};
+    await run(`insert into p values (1), (2); ${definition};
       create view total as select count(*) from p; grant select on total to reader`);
-      await run(`create or replace function who() returns int immutable language plpgsql as $$ begin
+    await run(`create or replace function who() returns int immutable language plpgsql as $$ begin
       if current_user not in ('keeper', 'reader') then raise 'called by %', current_user; end if; return 0; end $$`);
-      await run('set role reader');
-      expect(
-        await run('table total').catch(({ code, message }) => (code === REFUSED ? code : message)),
-      ).toEqual(expected);
-    },
-  );
+    await run('set role reader');
+    expect(await run('table total')).toEqual(['2']);
+  });
 
   it('finds functions that are written as columns, operators and casts', async () => {
     await run(`create sequence s;

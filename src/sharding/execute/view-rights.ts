@@ -1,6 +1,9 @@
 /** Reads the tables of a view that has been replaced by its query as the view's owner would. */
 import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
-import { READ_ALL } from '../catalog/views.sql.ts';
+import { READ_ALL } from '../catalog/earlier.sql.ts';
+import { lookUp } from '../catalog/tables.ts';
+import { FULL_VIEW, READ_FULL_VIEW } from '../catalog/views.sql.ts';
+import { beginIsolated } from '../commit/snapshot.ts';
 import { GTM, notSupported, onAll } from '../nodes.ts';
 import type { Part, WithParts } from '../plan/planner.ts';
 import type { Context } from '../session/context.ts';
@@ -16,6 +19,7 @@ export async function withViewRights(
   const { transaction, database } = context;
   const viewed = parts.filter(({ through }) => through !== undefined);
   if (viewed.length === 0 || !context.analyst().tables.isCurrent) return parts;
+  await beginIsolated(context);
   const { backend: gtm } = await transaction.reach(GTM);
   const calls = viewed.map(
     ({ through }) => `pg_catalog.pgxc_view_rights(${through!.view.oid}, ${through!.table.oid})`,
@@ -26,28 +30,44 @@ export async function withViewRights(
     parts.map(async (part) => {
       const right = rights[viewed.indexOf(part)];
       if (right === undefined || right === 'reader') return part;
-      const { view, table, all } = part.through!;
+      const { view, table } = part.through!;
       const refusal = notSupported(
         `view "${view.name}" cannot read table "${table.name}" with the rights of its owner`,
         'Give the view the owner of the table, or the option security_invoker.',
       );
-      // The cast to a domain's base type would run the constraints of that type, if it is a domain too.
-      const mayCheck = table.columns.some(
-        ({ name, lostDomain, type }) =>
-          lostDomain && type.includes('.') && part.columns.some((one) => one.name === name),
-      );
-      if (right === 'none' || mayCheck) throw refusal;
+      if (right === 'none') throw refusal;
+      const withRights = new Map<string, string>();
       for (const node of part.nodes) {
         const { backend } = await transaction.on(node);
         const proof = await database.proofs.for(node, backend);
         if (proof === null) throw refusal;
-        await backend.run(proof);
+        const [[fullView, readAll] = []] = await backend.run(
+          `${proof}; select case when pg_catalog.to_regclass(name) is not null then name end, pg_catalog.to_regproc('pg_catalog.pgxc_read_all')
+          from pg_catalog.concat('${FULL_VIEW}', ${lookUp(table)}) as name`,
+        );
+        const query = fullView ? fromFullView(part, fullView) : readAll && forEarlierDatanode(part);
+        if (!query) throw refusal;
+        withRights.set(node, query);
       }
-      // No condition is evaluated there, because no function of a user may run with these rights.
-      const list = part.columns.map(({ name, type }) => `${quoteIdent(name)} ${type}`);
-      const query = `${READ_ALL} select ${list.length > 0 ? '*' : ''} from pg_catalog.pgxc_read_all(${quoteLiteral(all)})
-        as part(${list.join(', ') || 'nothing pg_catalog.text'})`;
-      return { ...part, query };
+      return { ...part, withRights };
     }),
   );
+}
+
+/** The reader's conditions are left out, because they would see rows that the view hides. */
+function fromFullView({ columns, through }: Part, fullView: string): string {
+  const list = columns.map(({ name }) => `(whole).${quoteIdent(name)}`);
+  return `${READ_FULL_VIEW} select ${list.join(', ')} from ${fullView}${through!.isOnly ? ' where is_own' : ''}`;
+}
+
+function forEarlierDatanode({ columns, through }: Part): string | null {
+  // The cast to a domain's base type would run the constraints of that type, if it is a domain too.
+  const mayCheck = through!.table.columns.some(
+    ({ name, lostDomain, type }) =>
+      lostDomain && type.includes('.') && columns.some((one) => one.name === name),
+  );
+  if (mayCheck) return null;
+  const list = columns.map(({ name, type }) => `${quoteIdent(name)} ${type}`);
+  return `${READ_ALL} select ${list.length > 0 ? '*' : ''} from pg_catalog.pgxc_read_all(${quoteLiteral(through!.all)})
+    as part(${list.join(', ') || 'nothing pg_catalog.text'})`;
 }

@@ -88,7 +88,9 @@ export function gather(
         nodes: distribution === null ? [GTM] : nodesWithAllRows(distribution),
         columns,
         ...(keyed.has(node) && { key: relation.primaryKey }),
-        ...(needsOwner(relation) && { through: { view: view!, table: relation, all } }),
+        ...(needsOwner(relation) && {
+          through: { view: view!, table: relation, all, isOnly: !node.inh },
+        }),
       });
       replacements.push(inPlaceOf(node, keyed.has(node) ? at : `(${at})`, sql));
     }

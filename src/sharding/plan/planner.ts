@@ -27,6 +27,8 @@ export interface Planner {
 /** A query whose rows are collected from each of `nodes`. */
 export interface Part {
   query: string;
+  /** Each node's replacement for `query`, if that needs the rights of a view's owner. */
+  withRights?: ReadonlyMap<string, string>;
   nodes: readonly string[];
   columns: Heading;
   /** The primary key that the copy needs. Its placeholder then stands for a table, not a query. */
@@ -39,7 +41,7 @@ export interface Part {
     domains: 'unused' | 'wanted' | 'needed';
   };
   /** Set if a view reads the table. `all` is the query without its conditions. */
-  through?: { view: Relation; table: Relation; all: string };
+  through?: { view: Relation; table: Relation; all: string; isOnly: boolean };
 }
 
 /** A statement with a placeholder for the rows of each part. */

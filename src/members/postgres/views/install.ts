@@ -7,8 +7,7 @@ import {
   SET_UP_CATALOG,
   SET_UP_GTM,
   SET_UP_NODES,
-  guardOldTables,
-  SET_UP_DATANODE,
+  DatanodeSetUp,
   SET_UP_MOVES,
   within,
 } from '../../../sharding/index.ts';
@@ -108,6 +107,7 @@ export async function installViews(
   connect: (database: string) => Sql,
   known: Set<number> = new Set(),
   group: Pick<GroupSpec, 'sharding' | 'isDatanode' | 'usesCitus'> = {},
+  datanode: DatanodeSetUp = new DatanodeSetUp(),
 ): Promise<InstallFailure[]> {
   const databases = await within(connect('postgres'), (sql) =>
     sql.query<{ oid: number; name: string; open: boolean | null }>(
@@ -124,15 +124,13 @@ export async function installViews(
   const failures: InstallFailure[] = [];
   const isDatanode = group.isDatanode === true && !group.usesCitus;
   for (const { oid, name, open } of databases) {
+    if (datanode.isOutdated(oid)) known.delete(oid);
     // After REVOKE CONNECT FROM PUBLIC, the set-up lets the coordinators in again.
     if (known.has(oid) && !((group.sharding || isDatanode) && open === false)) continue;
     try {
       await within(connect(name), async (sql) => {
         await install(sql, name);
-        if (isDatanode) {
-          await sql.query(withoutTriggers(SET_UP_DATANODE));
-          await guardOldTables(sql);
-        }
+        if (isDatanode) await datanode.run(sql, oid);
         if (group.sharding && !group.usesCitus) await sql.query(withoutTriggers(SET_UP_MOVES));
         if (group.sharding)
           await sql.query(
