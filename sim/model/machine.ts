@@ -118,6 +118,8 @@ export function machineOf(agent: ModelAgent): Machine {
     },
 
     makeHome: async () => undefined,
+    makeCollectorFiles: async () => undefined,
+    collectorEnded: async () => undefined,
     async removeHome(place) {
       await pause(20);
       disks.removeHome(place.homeDir);

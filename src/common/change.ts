@@ -8,7 +8,7 @@ import type { ClusterDocument, StatusDocument } from '../model/api.ts';
 import { withBackup } from '../decide/cluster/add-backup.ts';
 import { withDatabase } from '../decide/cluster/add-database.ts';
 import type { Change, Edited } from '../model/change.ts';
-import type { ClusterSpec } from '../model/spec.ts';
+import { isGroupKey, type ClusterSpec } from '../model/spec.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { randomUUID } from 'node:crypto';
 import type { ChangeRequest } from './api/calls/change.ts';
@@ -46,8 +46,12 @@ export function wantedBy(
       ? changesOfMachine(before, spec, edit.name)
       : compareSpecs(before, spec, status);
   if (request.spec === undefined) refuseImages(before, spec);
+  const keys = changes.flatMap(({ needs, field }) =>
+    needs === 'restart' && field !== null && isGroupKey(field) ? field : [],
+  );
   return {
     ...edited,
+    restarts: [...new Set([...edited.restarts, ...keys])],
     manifest,
     spec: withAgentPorts(structuredClone(spec), status.agents)!,
     changes,

@@ -36,6 +36,7 @@ const FEATURES = {
   'manual-reinit': '0.4.0',
   /** Coordinators need no function that reads tables as a superuser. */
   'full-views': '0.4.0',
+  'memory-and-logs': '0.4.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

@@ -26,10 +26,13 @@ import {
 } from '../system/proc.ts';
 import { reach } from '../system/reach.ts';
 import { guardTablespacesTask } from './tablespaces.ts';
+import { collectorEnded, collectorSettings } from './logging.ts';
 
 export interface StartOptions extends Plan {
   /** The agent opens this file, so PostgreSQL's account needs no write access to its folder. */
   logFile: string;
+  /** Whether `logging_collector` is on. Its files must exist (logging.ts). */
+  hasCollector?: boolean;
   cgroup: Cgroup | null;
   /** Passed on the command line, so that they override all configuration files. */
   settings?: Record<string, string>;
@@ -66,6 +69,7 @@ export async function startPostgres(options: StartOptions): Promise<Postmaster> 
         postmaster.exited.then(() => 'exited' as const),
       ]);
       if (state === 'exited') {
+        if (options.hasCollector === true) await collectorEnded(options.dataDir);
         const report = explainStartFailure(await readTail(options.logFile, before));
         throw new PgorbitError(
           report.code,
@@ -98,6 +102,7 @@ async function run(options: StartOptions, log: number): Promise<Postmaster> {
   const { user } = account;
   const settings: Record<string, string> = {
     ...options.settings,
+    ...(options.hasCollector === true && (await collectorSettings(options.logFile, user))),
     port: String(options.port),
     listen_addresses: options.listen.join(','),
     unix_socket_directories: await reach(options.socketDir, user),

@@ -2,7 +2,7 @@
  * The settings that pgorbit gives to every member, and those that it refuses in a manifest. See the
  * chapter "Server Configuration" in PostgreSQL's manual.
  */
-import type { DriverName } from '../model/spec.ts';
+import type { DriverName, LogFormat } from '../model/spec.ts';
 import { KEEPALIVE } from '../system/tcp.ts';
 
 /** The settings of every member unless the manifest overrides them. */
@@ -77,6 +77,16 @@ export function volumeSettings(driver: DriverName | 'image'): Record<string, str
   // recommends turning both settings off there.
   return driver === 'btrfs' ? { wal_init_zero: 'off', wal_recycle: 'off' } : {};
 }
+
+export const needsCollector = (format: LogFormat = 'stderr'): boolean =>
+  format === 'csvlog' || format === 'jsonlog';
+
+/** What the format of the log (logging.ts) changes in pgorbit.conf. */
+export const logSettings = (format: LogFormat, member: string): Record<string, string> => ({
+  ...(format !== 'stderr' && { log_destination: `stderr,${format}` }),
+  ...(needsCollector(format) && { logging_collector: 'on' }),
+  ...(format === 'syslog' && { syslog_ident: `postgres-${member}` }),
+});
 
 export type SettingVerdict = { ok: true } | ({ ok: false } & Refusal);
 
@@ -262,12 +272,12 @@ const RULES: readonly Rule[] = [
   {
     name: 'logging_collector',
     reason: '"pgorbit logs" reads the log from a fixed file',
-    instead: '"pgorbit logs", or let a log shipper read that file',
+    instead: 'Set the group\'s "logs" to csvlog, jsonlog or syslog.',
   },
   {
     name: 'log_destination',
     reason: '"pgorbit logs" reads the log from a fixed file',
-    instead: '"pgorbit logs", or let a log shipper read that file',
+    instead: 'Set the group\'s "logs" to csvlog, jsonlog or syslog.',
   },
   {
     name: 'restart_after_crash',

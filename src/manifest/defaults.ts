@@ -4,6 +4,7 @@
 import type {
   EngineSpec,
   GroupSpec,
+  LogSettings,
   MemberSpec,
   RouterSettings,
   VolumeSpec,
@@ -12,6 +13,8 @@ import type {
 export const ENGINE: EngineSpec = { kind: 'postgres', version: null, bin: null };
 
 export const VOLUME: Pick<VolumeSpec, 'driver' | 'size'> = { driver: 'auto', size: null };
+
+export const LOGS: LogSettings = { format: 'stderr', fileBytes: 64 * 1024 ** 2, keepFiles: 1 };
 
 export const GROUP: Omit<GroupSpec, 'name' | 'volume' | 'settings' | 'members'> = {
   storage: 'shared',

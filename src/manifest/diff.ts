@@ -13,11 +13,14 @@ import type {
   VolumeSpec,
 } from '../model/spec.ts';
 import type { Change } from '../model/change.ts';
-import { BACKUP } from './defaults.ts';
+import { BACKUP, LOGS } from './defaults.ts';
 import { needsRestart } from './restart.ts';
 import type { Declared } from '../model/declared.ts';
 import { formatDuration, formatSize } from './units.ts';
 import { stallTimeoutOf } from '../model/stall.ts';
+import { needsCollector } from '../engine/settings.ts';
+import { logFields, memoryText } from './group-keys.ts';
+import { shareText, sharingOf } from './sizing.ts';
 
 export { formatChanges } from './change.ts';
 export type { Change };
@@ -78,7 +81,11 @@ export function diffSpecs(
       before.groups,
       after.groups,
       wholeGroup,
-      (b, a) => [...groupChanges(b, a, major), ...shardingChanges(b, a, before, after)],
+      (b, a) => [
+        ...groupChanges(b, a, major),
+        ...shardingChanges(b, a, before, after),
+        ...memoryChanges(b, a, before, after),
+      ],
       (g) => [
         minus(
           'group',
@@ -253,6 +260,7 @@ function groupChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[
         field === 'backup.key_file' ? refuseKey(b, a) : null,
       ),
     ),
+    ...logChanges(b, a),
     ...settingChanges(b, a, major),
     ...declaredChanges(b, a),
     ...pairs(
@@ -276,6 +284,35 @@ function groupChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[
       ],
     ),
   ];
+}
+
+function logChanges(b: GroupSpec, a: GroupSpec): Change[] {
+  const wanted = logFields(a.logs ?? LOGS);
+  const needs =
+    needsCollector(b.logs?.format) === needsCollector(a.logs?.format) ? 'reload' : 'restart';
+  return Object.entries(logFields(b.logs ?? LOGS)).flatMap(([field, from]) =>
+    fieldsOf('group', a.name)(field, from, wanted[field]!, field === 'logs.format' ? needs : null),
+  );
+}
+
+/** With `auto`, a member's memory also changes with the other members of its machine. */
+function memoryChanges(
+  b: GroupSpec,
+  a: GroupSpec,
+  before: ClusterSpec,
+  after: ClusterSpec,
+): Change[] {
+  const compare = fieldsOf('group', a.name);
+  const needs = Object.hasOwn(a.settings, 'shared_buffers') ? 'reload' : 'restart';
+  if (b.memory !== 'auto' || a.memory !== 'auto')
+    return compare('memory', memoryText(b), memoryText(a), needs);
+  const staying = Object.values(a.members).filter(
+    ({ name, role }) => role !== 'logger' && Object.hasOwn(b.members, name),
+  );
+  return [...new Set(staying.map(({ host }) => host))].flatMap((host) => {
+    const share = (spec: ClusterSpec): string => shareText(sharingOf(spec, host), `all of ${host}`);
+    return compare('memory', share(before), share(after), needs);
+  });
 }
 
 function shardingChanges(

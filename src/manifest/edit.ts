@@ -68,6 +68,25 @@ export function setSetting(
     : setEntry(text, path, key, meant, spelt);
 }
 
+/** Sets `memory`, `logs` or a key such as `logs.format`, or removes it if `value` is null. */
+export function setGroupKey(
+  text: string,
+  group: string,
+  name: string,
+  value: string | null,
+): string {
+  const parent = groupPath(text, group);
+  const meant = value !== null && /^\d+$/.test(value) ? Number(value) : (value ?? undefined);
+  if (!name.startsWith('logs') || (name === 'logs' && value === null))
+    return setEntry(text, parent, name, meant);
+  const key = name.slice('logs.'.length) || 'format';
+  const path = [...parent, 'logs'];
+  const written = writtenAt(text, path);
+  if (typeof written !== 'string') return setEntry(text, path, key, meant);
+  if (key === 'format') return setEntry(text, parent, 'logs', meant);
+  return value === null ? text : setEntry(text, parent, 'logs', { format: written, [key]: meant });
+}
+
 export function addHost(
   text: string,
   { name, address, port }: { name: string; address: string; port: number | null },

@@ -13,6 +13,8 @@ import type {
   GroupSpec,
   HostSpec,
   LoggerSettings,
+  LogFormat,
+  LogSettings,
   MemberSpec,
   Packing,
   RouterSettings,
@@ -20,7 +22,7 @@ import type {
   VolumeSpec,
   ClusterSpec,
 } from '../model/spec.ts';
-import { ARCHIVE, BACKUP, ENGINE, GROUP, MEMBER, ROUTER, VOLUME } from './defaults.ts';
+import { ARCHIVE, BACKUP, ENGINE, GROUP, LOGS, MEMBER, ROUTER, VOLUME } from './defaults.ts';
 import { plainSchedule } from './schedule.ts';
 import { parseCompression, parseDuration, parseRatio, parseSize } from './units.ts';
 import { OBJECT_STORE, roleOf } from './words.ts';
@@ -128,6 +130,8 @@ function group(name: string, value: Mapping, onlyHost: string, baseDir: string):
     volume: text(value['volume']) ?? null,
     commit: (text(value['commit']) as Commit | undefined) ?? GROUP.commit,
     settings: settings(value['settings']),
+    ...(value['memory'] !== undefined && { memory: bytes(value['memory']) ?? ('auto' as const) }),
+    ...(value['logs'] !== undefined && { logs: logs(value['logs']) }),
     ...lines('hba', value['pg_hba']),
     ...lines('ident', value['pg_ident']),
     ...declared(value, baseDir),
@@ -182,6 +186,15 @@ function declared(value: Mapping, baseDir: string): Pick<GroupSpec, 'roles' | 'd
 function lines<K extends 'hba' | 'ident'>(key: K, value: unknown): { [P in K]?: string[] } {
   const found = strings(value)?.map((line) => line.trim()) ?? [];
   return found.length === 0 ? {} : ({ [key]: found } as { [P in K]?: string[] });
+}
+
+function logs(value: unknown): LogSettings {
+  const full = mapping(value);
+  return {
+    format: (text(value) ?? text(full['format']) ?? LOGS.format) as LogFormat,
+    fileBytes: bytes(full['file_size']) ?? LOGS.fileBytes,
+    keepFiles: number(full['keep_files']) ?? LOGS.keepFiles,
+  };
 }
 
 function logger(value: Mapping): LoggerSettings {

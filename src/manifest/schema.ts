@@ -5,7 +5,7 @@
  */
 import { isIP } from 'node:net';
 import * as z from 'zod';
-import { ARCHIVE, ENGINE, GROUP, MEMBER, VOLUME, ROUTER } from './defaults.ts';
+import { ARCHIVE, ENGINE, GROUP, LOGS, MEMBER, VOLUME, ROUTER } from './defaults.ts';
 import { NAME, SETTING_NAME } from './names.ts';
 import { Backup } from './schema-backup.ts';
 import {
@@ -23,10 +23,18 @@ import {
   rate,
   shortOrMapping,
 } from './schema-parts.ts';
-import { formatDuration, parseDuration, parseRatio, parseSize, SMALLEST_VOLUME } from './units.ts';
+import {
+  formatDuration,
+  formatSize,
+  parseDuration,
+  parseRatio,
+  parseSize,
+  SMALLEST_VOLUME,
+} from './units.ts';
 import { ROLE_WORDS, roleOf } from './words.ts';
 import { NEWEST, OLDEST, SUPPORTED } from '../model/versions.ts';
 import { STALL_TIMEOUT_MS } from '../model/stall.ts';
+import { LEAST_MEMORY } from './sizing.ts';
 
 const role = z
   .string({ error: 'a role' })
@@ -314,6 +322,27 @@ const Router = shortOrMapping(z.boolean({ error: routerForm }), routerForm, {
   ),
 });
 
+const memoryForm = `\`auto\`, or a size of at least ${formatSize(LEAST_MEMORY)} with its unit: \`16GB\``;
+const Memory = z
+  .string({ error: memoryForm })
+  .refine((text) => text === 'auto' || (parseSize(text) ?? 0) >= LEAST_MEMORY, {
+    error: memoryForm,
+  })
+  .describe(
+    'The memory of each member, such as 16GB, or auto for its share of the machine. The settings for memory follow from it, and the limits of WAL from the disk. Default: nothing is derived.',
+  );
+
+const logFormat = z
+  .enum(['stderr', 'csvlog', 'jsonlog', 'syslog'], { error: 'a format' })
+  .describe(
+    `What PostgreSQL writes besides the plain log: csvlog, jsonlog or syslog. Default ${LOGS.format}: only the plain log.`,
+  );
+const Logs = shortOrMapping(logFormat, 'a format, or `{ format, file_size, keep_files }`', {
+  format: logFormat.optional(),
+  file_size: bytes(MB, 1024 * MB, LOGS.fileBytes, 'The size above which a log file is rotated.'),
+  keep_files: count(1000, LOGS.keepFiles, 'How many rotated files of each log are kept.'),
+});
+
 const Group = mapping('a group: `storage`, `volume`, `members`', {
   storage: z
     .enum(['shared', 'local'], { error: 'a kind of storage' })
@@ -414,6 +443,10 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
   require_tls: z
     .boolean({ error: '`true` or `false`' })
     .describe(`Whether clients on other machines have to use TLS. Default ${GROUP.requireTls}.`)
+    .optional(),
+  memory: Memory.optional(),
+  logs: Logs.nullable()
+    .describe("The format of the members' logs, and how much of them is kept.")
     .optional(),
   logger: Logger.nullable().describe(LOGGER).optional(),
   archive: Archive.nullable()

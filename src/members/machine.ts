@@ -89,6 +89,7 @@ import { reachesServerSockets } from '../engine/lost-clients.ts';
 import { refuseBadSettings } from '../engine/refused-settings.ts';
 import type { EngineSpec, GroupSpec } from '../model/spec.ts';
 import { withRoom } from '../system/reserve.ts';
+import { collectorEnded, makeCollectorFiles } from '../engine/logging.ts';
 
 const kept = new KeptReads();
 
@@ -203,6 +204,8 @@ export const MACHINE = {
   logSize: async (file: string): Promise<number> =>
     (await stat(file).catch(ifMissing(null)))?.size ?? 0,
   readTail,
+  makeCollectorFiles,
+  collectorEnded,
 
   // ------------------------------------------------------------------ processes
 

@@ -1,7 +1,7 @@
 /** What a member gets from its agent: its orders and its environment. */
 import type { Engine } from '../engine/find.ts';
 import type { Endpoint, Goal, MemberRecord } from '../model/record.ts';
-import type { LeaseGrant, Rivals } from '../model/report.ts';
+import type { LeaseGrant, Rivals, DerivedSetting } from '../model/report.ts';
 import type { Restore } from '../model/restore.ts';
 import type { GroupSpec, SecretsDocument } from '../model/spec.ts';
 import type { UpgradeToFollow } from '../model/upgrade.ts';
@@ -61,6 +61,8 @@ export interface Orders {
   term: number;
   record: MemberRecord;
   spec: GroupSpec;
+  /** Present if the group has `memory`. */
+  derived?: DerivedSetting[];
   systemIdentifier: string | null;
   /**
    * The PostgreSQL installation that the manifest asks for. A running server keeps the one that it

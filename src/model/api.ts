@@ -4,6 +4,7 @@ import {
   type ArchiveReport,
   type Detachment,
   archiveProgress,
+  derivedSetting,
   memberProblem,
   release,
 } from './report.ts';
@@ -151,6 +152,9 @@ const memberStatus = object({
   voter: boolean,
   synchronous: boolean,
   pendingRestart: described(texts, 'settings that wait for a restart'),
+  derivedSettings: optional(
+    described(list(derivedSetting), "what follows from the group's `memory`"),
+  ),
   /** Present from `pgorbit stop` until `pgorbit start`, in ISO 8601 format. */
   stoppedSince: optional(described(text, 'the time of `pgorbit stop`, until `pgorbit start`')),
   /** False if the manifest says so, and absent otherwise. */

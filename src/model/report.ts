@@ -29,6 +29,10 @@ import {
 import { stall } from './stall.ts';
 import { finishReport } from './upgrade.ts';
 
+/** A setting that follows from the `memory` of a group. */
+export const derivedSetting = object({ name: text, value: text, reason: text });
+export type DerivedSetting = TypeOf<typeof derivedSetting>;
+
 export type MemberState =
   | 'creating'
   | 'attaching'
@@ -194,6 +198,7 @@ export const memberReport = object({
   synchronous: boolean,
   /** Changed settings that take effect only after a restart. */
   pendingRestart: texts,
+  derivedSettings: optional(list(derivedSetting)),
   /**
    * The value of `MemberRecord.reloads` when the server last loaded its configuration. Omitted if
    * it is not known.

@@ -7,6 +7,7 @@ import { adoption } from './adoption.ts';
 import { databaseSpec, rolePasswords, roleSpec } from './declared.ts';
 import {
   boolean,
+  either,
   fieldsOf,
   flag,
   list,
@@ -231,6 +232,28 @@ const shardingSettings = object({
 });
 export type ShardingSettings = TypeOf<typeof shardingSettings>;
 
+const logSettings = object({
+  /** What a server writes besides the plain text. `stderr`: nothing. */
+  format: oneOf('stderr', 'csvlog', 'jsonlog', 'syslog'),
+  /** A file is rotated above this size. */
+  fileBytes: number,
+  /** The number of rotated files that are kept of each log. */
+  keepFiles: number,
+});
+export type LogSettings = TypeOf<typeof logSettings>;
+export type LogFormat = LogSettings['format'];
+
+/** The keys of a group that `pgorbit set` takes like settings. */
+export const GROUP_KEYS: readonly string[] = [
+  'memory',
+  'logs',
+  'logs.format',
+  'logs.file_size',
+  'logs.keep_files',
+];
+/** PostgreSQL would accept a misspelt key of `logs` as a setting of some extension. */
+export const isGroupKey = (name: string): boolean => GROUP_KEYS.includes(name.split('.')[0]!);
+
 export const groupSpec = object({
   name: text,
   storage,
@@ -239,6 +262,10 @@ export const groupSpec = object({
   commit,
   /** PostgreSQL settings by name. Values are written as in postgresql.conf, but without quotes. */
   settings: map(text),
+  /** The memory of each server in bytes. Absent: no settings are derived from the machine. */
+  memory: optional(either(oneOf('auto'), number)),
+  /** Absent: the defaults. */
+  logs: optional(logSettings),
   /** Rules for pg_hba.conf, one line each. Absent if there are none. */
   hba: optional(texts),
   /** Mappings for pg_ident.conf, one line each. Absent if there are none. */

@@ -1,5 +1,7 @@
 import {
   appendFileSync,
+  chmodSync,
+  chownSync,
   closeSync,
   existsSync,
   openSync,
@@ -11,8 +13,8 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it, onTestFinished } from 'vitest';
-import { rotateLog } from './rotate.ts';
-import { readLog } from './tail.ts';
+import { dropOldLogs, renameLog, rotateLog } from './rotate.ts';
+import { followLog, readLog } from './tail.ts';
 import { temporaryFolder } from './testing/fixtures.ts';
 
 let file: string;
@@ -105,4 +107,44 @@ describe('rotateLog', () => {
     expect(await rotating).toBe(true);
     expect(readFileSync(`${file}.1`, 'utf8').slice(-5)).toBe('late\n');
   });
+});
+
+it.each([rotateLog, renameLog])(
+  '%o keeps some files, with their group and mode',
+  async (rotate) => {
+    writeFileSync(file, '');
+    chmodSync(file, 0o660);
+    if (process.getuid?.() === 0) chownSync(file, 1, 4);
+    const { uid, gid, mode } = statSync(file);
+    for (const line of ['one\n', 'two\n', 'three\n']) {
+      appendFileSync(file, line);
+      await rotate(file, 1, 2);
+    }
+    const left = (): string[] => ['', '.1', '.2', '.3'].map((end) => file + end).filter(existsSync);
+    expect(left().map((one) => readFileSync(one, 'utf8'))).toEqual(['', 'three\n', 'two\n']);
+    for (const one of left()) expect(statSync(one)).toMatchObject({ uid, gid, mode });
+    await dropOldLogs(file, 1);
+    expect(left()).toEqual([file, `${file}.1`]);
+  },
+);
+
+it('followLog returns each line once, also if the log has outgrown the offset again', async () => {
+  writeFileSync(file, 'seen\n');
+  let chunk = await followLog(file, { offset: -1 }, 0);
+  const rest = async (): Promise<string> => {
+    chunk = await followLog(file, chunk, 0);
+    return chunk.text && chunk.text + (await rest());
+  };
+  for (const line of ['first\n', 'second\n']) {
+    appendFileSync(file, line);
+    await rotateLog(file, 1, 2);
+  }
+  appendFileSync(file, 'the third\n');
+  expect(await rest()).toBe('first\nsecond\nthe third\n');
+  await rotateLog(file, 1, 2);
+  expect(await rest()).toBe('');
+  appendFileSync(file, 'fourth\n');
+  expect(await rest()).toBe('fourth\n');
+  writeFileSync(file, 'truncated by hand\n');
+  expect(await rest()).toBe('truncated by hand\n');
 });

@@ -1,5 +1,6 @@
 /** Reads a log that grows and may be truncated or replaced, without keeping it open. */
-import { open, type FileHandle } from './paths/fs.ts';
+import { createHash } from 'node:crypto';
+import { existsSync, open, type FileHandle } from './paths/fs.ts';
 import { ifMissing } from './errors.ts';
 
 export interface LogChunk {
@@ -12,6 +13,7 @@ export interface LogChunk {
 /** The most that one call returns, in bytes. */
 const CHUNK = 256 * 1024;
 const NEWLINE = 0x0a;
+const MARKED_BYTES = 1024;
 
 /**
  * Reads the log from `offset`, or its last `lines` lines if `offset` is -1. Only complete lines are
@@ -28,6 +30,53 @@ export async function readLog(file: string, offset: number, lines: number): Prom
     return await linesFrom(handle, offset > size ? 0 : offset, size);
   } finally {
     await handle.close();
+  }
+}
+
+/** A place in a log that is found again after a rotation (rotate.ts). */
+export interface LogPlace {
+  offset: number;
+  /** A digest of the bytes before `offset`. Older releases have none. */
+  mark?: string | undefined;
+}
+
+/** Like readLog(), but first returns the lines that have been rotated away since `from`. */
+export async function followLog(
+  file: string,
+  from: LogPlace,
+  lines: number,
+): Promise<LogChunk & LogPlace> {
+  const aged = (age: number): string => (age === 0 ? file : `${file}.${age}`);
+  const isIn = async (age: number): Promise<boolean> =>
+    (await markAt(aged(age), from.offset)) === from.mark;
+  if (from.mark === undefined) return readMarked(file, from.offset, lines);
+  for (let age = 0; age === 0 || existsSync(aged(age)); age++) {
+    if (!(await isIn(age))) continue;
+    let chunk = await readMarked(aged(age), from.offset, 0);
+    if (chunk.text === '' && age > 0) chunk = await readMarked(aged(age - 1), 0, 0);
+    // If the log was rotated meanwhile, the next call tries again.
+    return chunk.text !== '' && (await isIn(age)) ? chunk : { ...from, text: '' };
+  }
+  return readMarked(file, 0, 0);
+}
+
+async function readMarked(
+  file: string,
+  offset: number,
+  lines: number,
+): Promise<LogChunk & LogPlace> {
+  const chunk = await readLog(file, offset, lines);
+  return { ...chunk, mark: await markAt(file, chunk.offset) };
+}
+
+async function markAt(file: string, offset: number): Promise<string> {
+  const handle = await open(file, 'r').catch(ifMissing(null));
+  try {
+    const length = offset > 0 ? Math.min(offset, MARKED_BYTES) : 0;
+    const bytes = handle === null ? '' : await readAt(handle, offset - length, length);
+    return createHash('sha256').update(bytes).digest('hex').slice(0, 16);
+  } finally {
+    await handle?.close();
   }
 }
 

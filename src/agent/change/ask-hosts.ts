@@ -32,13 +32,16 @@ export function hostsToCheck(
   after: ClusterSpec,
   changes: readonly Change[],
 ): string[] {
-  const changed = Object.values(after.groups).filter(({ name }) =>
+  const changed = Object.values(after.groups).filter(({ name, memory }) =>
     changes.some(
       ({ op, kind, setting, field, name: of }) =>
         op === '~' &&
         (kind === 'engine' ||
           kind === 'volume' ||
-          ((setting || field === 'backup.key_file') && of === name)),
+          ((setting ||
+            field === 'backup.key_file' ||
+            (field === 'memory' && memory !== before.groups[name]?.memory)) &&
+            of === name)),
     ),
   );
   const declaring = changes

@@ -5,7 +5,7 @@ import { LIMITS } from '../../members/postgres/configuration.ts';
 import type { ClusterEdit, GroupStatus } from '../../model/api.ts';
 import type { Accepted, Change, ChangeTask, PendingChange } from '../../model/change.ts';
 import type { OperateRequest } from '../../model/record.ts';
-import type { ClusterSpec } from '../../model/spec.ts';
+import { isGroupKey, type ClusterSpec } from '../../model/spec.ts';
 
 const restartsAll = ({ needs, kind, name }: Change, group: string): boolean =>
   needs === 'restart' && (kind === 'engine' || (kind === 'group' && name === group));
@@ -19,7 +19,7 @@ export function causeOf(
   const fields = (own?.changes ?? [])
     .filter((change) => restartsAll(change, group))
     .map((change) => (change.kind === 'engine' ? `engine.${change.field}` : change.field));
-  return { by: own?.begun?.by ?? null, reason: fields.join(', ') };
+  return { by: own?.begun?.by ?? null, reason: [...new Set(fields)].join(', ') };
 }
 
 /** The switchovers, and then a restart for each group. Those that turn out needless are skipped. */
@@ -63,7 +63,7 @@ export function resetFor(
   // The name of a setting that is only reset has not been checked as part of a manifest.
   const names = Object.keys(edit.settings)
     .map((name) => name.toLowerCase())
-    .filter((name) => name !== 'consistency' && /^[\w.$]+$/.test(name));
+    .filter((name) => name !== 'consistency' && !isGroupKey(name) && /^[\w.$]+$/.test(name));
   return names.length === 0
     ? null
     : { group: chooseGroup(Object.keys(spec.groups), edit.group), names };

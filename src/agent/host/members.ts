@@ -41,7 +41,9 @@ import { ROLES, runDetached, type HostedMember } from './roles.ts';
 import { reach } from '../../system/reach.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { same } from '../../system/same.ts';
-import { rotateLog } from '../../system/rotate.ts';
+import { rotateMemberLogs } from '../../engine/logging.ts';
+import { LOGS } from '../../manifest/defaults.ts';
+import { HostSizing } from './sizing.ts';
 import type { Volume } from '../../volume/volume.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
 import type { HostOptions } from './options.ts';
@@ -58,6 +60,7 @@ import { keepMemberReserve } from './reserves.ts';
 /** How long a call waits for the runner of a member, because the agent may just have started. */
 const BEGIN_MS = 10_000;
 const BEGIN_POLL_MS = 50;
+const ROTATE_EVERY_MS = 10_000;
 
 export interface HostMembersOptions extends HostOptions {
   volumes: HostVolumes;
@@ -126,6 +129,7 @@ export class HostMembers {
   /** By `GROUP/MEMBER`: the process IDs of the postmasters here that have a watchdog. */
   guarded: Record<string, number> = {};
   readonly #engines: HostEngines;
+  readonly #sizing = new HostSizing();
   #updating: Promise<void> = Promise.resolve();
   #stopped = false;
   #current = false;
@@ -393,6 +397,8 @@ export class HostMembers {
     const running = this.#running.get(key);
     if (running?.leaves != null) orders.goal = goalOf(member, true);
     if (running !== undefined && isFor(running, member)) {
+      if (group.memory !== undefined)
+        orders.derived = await this.#sizing.of(spec, group, running.place);
       this.#tellSecrets(running);
       running.runner.obey(orders);
       return;
@@ -404,6 +410,7 @@ export class HostMembers {
     const { account, view, log, tell } = this.#options;
     if (view.cluster === null || view.secrets === null) return;
     const { place, ...storage } = await this.#settle(spec, view.cluster.document.id, group, member);
+    if (group.memory !== undefined) orders.derived = await this.#sizing.of(spec, group, place);
     const environment = {
       machine: MACHINE,
       account,
@@ -458,8 +465,14 @@ export class HostMembers {
     const life = new Lifecycle((error, what) =>
       log.error({ err: error, what }, 'a member failed in the background'),
     );
-    life.every(60_000, 'log rotation', async () => {
-      await rotateLog(place.logFile);
+    life.every(ROTATE_EVERY_MS, 'log rotation', async () => {
+      const { logs = LOGS } = view.cluster?.document.spec.groups[group.name] ?? group;
+      const pid = charge.postgres?.server.pid ?? null;
+      await rotateMemberLogs(
+        place.logFile,
+        logs,
+        pid === null ? null : { pid, user: account.user },
+      );
     });
     keepMemberReserve(life, place, agentDir(this.#options.home, place.cluster, place.host));
     charge.runner.start(life);

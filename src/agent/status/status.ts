@@ -226,6 +226,7 @@ function memberStatus(
     voter: record.standbySite !== true && record.voters.includes(member.name),
     synchronous: follower?.synchronous ?? false,
     pendingRestart: report?.pendingRestart ?? [],
+    ...(report?.derivedSettings && { derivedSettings: report.derivedSettings }),
     ...((report?.reloads ?? Infinity) < member.reloads && { reloading: true }),
     release: report?.release ?? null,
     problems: [...(report?.problems ?? []), ...damageProblems(record, member)],

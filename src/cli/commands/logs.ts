@@ -45,11 +45,12 @@ export const define: Define = (command) => {
         context.progress.note(`the log of the primary, ${whose.member}`);
       let chunk = await read({ offset: '-1', lines });
       context.out.text(readable(chunk.text));
-      context.out.document({ ...whose, ...chunk });
+      context.out.document({ ...whose, text: chunk.text, offset: chunk.offset });
       while (options.follow === true && !context.signal.aborted) {
-        await sleep(POLL_MS, context.signal);
+        if (chunk.text === '') await sleep(POLL_MS, context.signal);
         if (context.signal.aborted) break;
-        chunk = await read({ offset: String(chunk.offset), lines });
+        const { offset, mark } = chunk;
+        chunk = await read({ offset: String(offset), lines, ...(mark !== undefined && { mark }) });
         context.out.text(readable(chunk.text));
       }
     });
@@ -65,7 +66,7 @@ function primaryAmong(groups: readonly GroupStatus[]): string {
 }
 
 function logOf(cluster: Cluster, groups: GroupStatus[], wanted: string, signal: AbortSignal) {
-  type Part = { offset: string; lines: string };
+  type Part = { offset: string; lines: string; mark?: string };
   const found = findRouter(groups, wanted);
   if (found !== null) {
     const {

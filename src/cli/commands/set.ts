@@ -6,6 +6,9 @@ import { shownSetting } from '../../model/conceal.ts';
 import type { GroupSpec } from '../../model/spec.ts';
 import type { Context } from '../context.ts';
 import { renderTable } from '../print/table.ts';
+import { logFields, memoryText } from '../../manifest/group-keys.ts';
+import type { StatusDocument } from '../../model/api.ts';
+import type { DerivedSetting } from '../../model/report.ts';
 
 export const define: Define = (command) => {
   command
@@ -18,7 +21,7 @@ export const define: Define = (command) => {
       'do not restart members if a setting requires it; `pgorbit restart` does it later',
     );
   command.example(
-    'pgorbit set\npgorbit set shared_buffers=256MB work_mem=16MB\npgorbit set main log_min_duration_statement=',
+    'pgorbit set\npgorbit set shared_buffers=256MB work_mem=16MB\npgorbit set memory=auto logs=jsonlog\npgorbit set main log_min_duration_statement=',
   );
   command.run<{ restart?: boolean }>(async (context, operands, options) => {
     const words = operands.flat() as string[];
@@ -37,10 +40,18 @@ export const define: Define = (command) => {
 
 /** Prints the settings of the manifest in force. */
 async function list(context: Context, wanted: string | undefined): Promise<void> {
-  const { spec } = await withClusterToRead(context, (cluster) => cluster.document());
+  const [{ spec }, status] = await withClusterToRead(context, async (cluster) => {
+    const document = await cluster.document();
+    const derives = Object.values(document.spec.groups).some(({ memory }) => memory !== undefined);
+    return [document, derives ? await cluster.status() : null] as const;
+  });
   const groups = Object.values(spec.groups)
     .filter(({ name }) => name === (wanted ?? name))
-    .map((group) => ({ name: group.name, settings: settingsOf(group) }));
+    .map((group) => ({
+      name: group.name,
+      settings: settingsOf(group),
+      ...(group.memory !== undefined && { derived: derivedIn(status, group.name) }),
+    }));
   if (groups.length === 0)
     throw new PgorbitError(
       'usage',
@@ -57,14 +68,42 @@ async function list(context: Context, wanted: string | undefined): Promise<void>
     })),
   );
   context.out.text(renderTable(rows, (row) => row) || 'The manifest has no settings.\n');
+  const derivedRows = groups.flatMap(({ name: group, derived = [] }) =>
+    derived.map(({ members, name, value, reason }) => ({
+      group: groups.length > 1 ? group : '',
+      derived: name,
+      value,
+      members: members.join(', '),
+      reason,
+    })),
+  );
+  if (derivedRows.length > 0) context.out.text(`\n${renderTable(derivedRows, (row) => row)}`);
   if (context.out.isTerminal)
     context.out.text("\n`pgorbit sql -c 'show all'` lists all values that the primary uses.\n");
   context.out.document({ groups });
 }
 
-const settingsOf = ({ settings, router }: GroupSpec): Record<string, string> =>
+type Derived = DerivedSetting & { members: string[] };
+
+/** Members with the same value for the same reason share an entry. */
+function derivedIn(status: StatusDocument | null, group: string): Derived[] {
+  const found = new Map<string, Derived>();
+  for (const member of status?.groups.find(({ name }) => name === group)?.members ?? [])
+    for (const setting of member.derivedSettings ?? []) {
+      const key = JSON.stringify(setting);
+      found.set(key, { ...setting, members: [...(found.get(key)?.members ?? []), member.name] });
+    }
+  return [...found.values()].sort((a, b) => a.name.localeCompare(b.name, 'en'));
+}
+
+const settingsOf = (group: GroupSpec): Record<string, string> =>
   Object.fromEntries(
-    Object.entries({ ...settings, ...(router && { consistency: router.consistency }) })
+    Object.entries({
+      ...group.settings,
+      ...(group.router && { consistency: group.router.consistency }),
+      ...(group.memory !== undefined && { memory: memoryText(group) }),
+      ...(group.logs && logFields(group.logs)),
+    })
       .sort(([a], [b]) => a.localeCompare(b, 'en'))
       .map(([name, value]) => [name, shownSetting(name, value)]),
   );

@@ -8,6 +8,7 @@ import { clientGroups } from '../../decide/cluster/names.ts';
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
 import type { Candidate } from './expected.ts';
 import type { Kind } from './values.ts';
+import { GROUP_KEYS } from '../../model/spec.ts';
 
 interface Source {
   control: Control;
@@ -78,11 +79,13 @@ const LOOK_UP: Record<
       source,
       "select rolname as value from pg_roles where rolcanlogin and rolname !~ '^pgorbit_'",
     ),
-  setting: (source) =>
-    query(
+  setting: async (source) => [
+    ...GROUP_KEYS.map((key) => ({ value: `${key}=` })),
+    ...(await query(
       source,
       "select lower(name) || '=' as value from pg_settings where context <> 'internal'",
-    ),
+    )),
+  ],
 };
 
 /** Throws if there is no cluster, or if it does not answer. */

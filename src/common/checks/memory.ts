@@ -1,8 +1,9 @@
 /** Checks whether a machine has the shared memory that the members need. */
-import { totalmem } from 'node:os';
-import { readFile, statfs } from '../../system/paths/fs.ts';
+import { usableMemory } from '../../system/memory-limit.ts';
+import { statfs } from '../../system/paths/fs.ts';
 import type { ErrorReport } from '../../system/errors.ts';
 import type { GroupSpec } from '../../model/spec.ts';
+import { LEAST_MEMORY } from '../../manifest/sizing.ts';
 
 export interface MemoryFacts {
   /** The usable memory in bytes: that of the machine, or the container's limit if it is lower. */
@@ -12,24 +13,11 @@ export interface MemoryFacts {
 }
 
 export async function memoryFacts(): Promise<MemoryFacts> {
-  const limits = await Promise.all(
-    ['/sys/fs/cgroup/memory.max', '/sys/fs/cgroup/memory/memory.limit_in_bytes'].map(limitIn),
-  );
   const shm = await statfs('/dev/shm').catch(() => null);
   return {
-    memory: Math.min(totalmem(), ...limits.filter((limit) => limit !== null)),
+    memory: usableMemory(),
     devShm: shm === null ? null : shm.bavail * shm.bsize,
   };
-}
-
-/**
- * Returns a container's memory limit in bytes, or null if there is none. Without a limit, the file
- * contains `max` (cgroup v2) or a huge number (v1).
- */
-async function limitIn(file: string): Promise<number | null> {
-  const text = await readFile(file, 'utf8').catch(() => 'max');
-  const limit = Number(text.trim());
-  return Number.isFinite(limit) && limit > 0 && limit < 2 ** 60 ? limit : null;
 }
 
 /** PostgreSQL's default value (config.sgml, runtime-config-resource). */
@@ -69,9 +57,13 @@ export function judgeMemory(
   let buffers = 0;
   let segments = 0;
   let count = 0;
+  let claimed = 0;
   for (const { group, count: members } of groups) {
-    const { settings } = group;
-    buffers += members * (memorySetting(settings['shared_buffers'] ?? '', BLOCK) ?? SHARED_BUFFERS);
+    const { settings, memory } = group;
+    if (typeof memory === 'number') claimed += members * memory;
+    const standard =
+      memory === undefined ? SHARED_BUFFERS : (memory === 'auto' ? LEAST_MEMORY : memory) / 4;
+    buffers += members * (memorySetting(settings['shared_buffers'] ?? '', BLOCK) ?? standard);
     count += members;
     if ((settings['dynamic_shared_memory_type'] ?? 'posix') === 'posix') {
       segments +=
@@ -79,6 +71,14 @@ export function judgeMemory(
         (SMALLEST_SEGMENT +
           (memorySetting(settings['min_dynamic_shared_memory'] ?? '', 1024 ** 2) ?? 0));
     }
+  }
+  // A machine with 16 GB reports a few percent less, because the kernel keeps some.
+  if (claimed > facts.memory * 1.1) {
+    return {
+      code: 'shared-memory',
+      message: `\`memory\` gives the members on this machine ${mb(claimed)} together, and it has ${mb(facts.memory)}`,
+      hint: '`memory` is the size for each member: lower it, or write `memory: auto`',
+    };
   }
   if (buffers > facts.memory) {
     return {

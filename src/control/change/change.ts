@@ -46,6 +46,7 @@ import { type Present, readInForce, readPresent, refuseForeign, specInForce } fr
 import { connectionWarnings } from '../../manifest/connections.ts';
 import { accessWarnings } from '../../manifest/access.ts';
 import type { ChangePlan, ChangeRequest } from '../../common/api/calls/change.ts';
+import { isGroupKey } from '../../model/spec.ts';
 
 /** Enough for every operation except the copying of a large database. */
 const DEFAULT_TIMEOUT_MS = 300_000;
@@ -158,6 +159,14 @@ export async function planEdit(
   const wish = 'kind' in edit ? { edit } : edit;
   const request = { ...requestOf(options), ...wish, baseDir, revision: present.revision };
   if ('database' in wish) requireRelease(present.status.agents, 'declared-roles', '`add database`');
+  // An older agent would take these keys for settings of PostgreSQL.
+  const key = 'settings' in edit ? Object.keys(edit.settings).find(isGroupKey) : undefined;
+  if (key !== undefined)
+    requireRelease(
+      present.status.agents.filter(({ release }) => release !== null),
+      'memory-and-logs',
+      `\`${key}\``,
+    );
   const asked = await askForPlan(control, present.status, request);
   const { manifest: text, spec } = asked;
   const manifest = { text, spec, shown: 'the manifest', edited: true as const, source, baseDir };

@@ -8,7 +8,7 @@ import { logFile as routerLog } from '../../members/router/process.ts';
 import { routersDir } from '../../members/router/runner.ts';
 import { agentDir, hostDir } from '../../system/home.ts';
 import type { Log } from '../../system/log.ts';
-import { readLog } from '../../system/tail.ts';
+import { followLog, type LogPlace } from '../../system/tail.ts';
 
 /** A file that grows faster than this many chunks in a round must not hold the others up. */
 const CHUNKS = 8;
@@ -21,13 +21,13 @@ interface Source {
 export class LogRelay {
   readonly #home: string;
   readonly #log: Log;
-  readonly #offsets = new Map<string, number>();
+  readonly #places = new Map<string, LogPlace>();
 
   /** What earlier containers have logged is left out. */
   static async open(home: string, log: Log): Promise<LogRelay> {
     const relay = new LogRelay(home, log);
     for (const { file } of await sourcesIn(home))
-      relay.#offsets.set(file, (await readLog(file, -1, 0)).offset);
+      relay.#places.set(file, await followLog(file, { offset: -1 }, 0));
     return relay;
   }
 
@@ -40,8 +40,12 @@ export class LogRelay {
   async pass(): Promise<void> {
     for (const { file, fields } of await sourcesIn(this.#home))
       for (let left = CHUNKS; left > 0; left--) {
-        const { text, offset } = await readLog(file, this.#offsets.get(file) ?? 0, 0);
-        this.#offsets.set(file, offset);
+        const { text, ...place } = await followLog(
+          file,
+          this.#places.get(file) ?? { offset: 0 },
+          0,
+        );
+        this.#places.set(file, place);
         if (text === '') break;
         for (const line of text.trimEnd().split('\n')) {
           // A client can put any text into a server's log, which must not pass for an event.

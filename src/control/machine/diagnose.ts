@@ -2,7 +2,6 @@
  * The checks of `pgorbit doctor`, one function each. They change nothing, except that the embedded
  * PostgreSQL may be copied into PGORBIT_HOME.
  */
-import { freemem, totalmem } from 'node:os';
 import { readFile, statfs } from '../../system/paths/fs.ts';
 import { findPort } from '../../common/checks/ports.ts';
 import { tryPostgresAccount } from '../../system/account.ts';
@@ -29,6 +28,7 @@ import { formatBytes } from '../../common/units.ts';
 import { NEWEST_BY_DEFAULT, SUPPORTED } from '../../model/versions.ts';
 import { citusIn, howToInstallCitus } from '../../engine/citus.ts';
 import { checkRepositories } from './diagnose-backups.ts';
+import { checkMemory } from './diagnose-memory.ts';
 import { checkNames } from './diagnose-names.ts';
 import { obstacleTo } from '../../volume/network/needs.ts';
 import { partChangedBy } from '../../system/paths/exposure.ts';
@@ -54,7 +54,7 @@ export async function diagnose(control: Control): Promise<Finding[]> {
     ['copy on write', () => clones(home)],
     ['image volumes', images],
     ['network volumes', networkVolumes],
-    ['memory', memory],
+    ['memory', () => checkMemory(home)],
     ['/dev/shm', shm],
     ['disk', () => disk(home)],
     ['locale', async () => locale(env)],
@@ -238,18 +238,6 @@ async function networkVolumes(): Promise<Result> {
   if (obstacles.length === 0) return { state: 'ok', found: 'nbdkit, nbdfuse, FUSE and XFS' };
   const found = obstacles.map(({ message }) => message).join('; ');
   return { state: 'warn', found, mend: [...new Set(obstacles.map(({ hint }) => hint))].join('; ') };
-}
-
-async function memory(): Promise<Result> {
-  const { memory: limit } = await memoryFacts();
-  const found = `${formatBytes(limit)}${limit < totalmem() ? ' for this container' : ''}, ${formatBytes(freemem())} free`;
-  if (limit < 1 * GB)
-    return {
-      state: 'warn',
-      found,
-      mend: 'a demo of three members wants 1 GB; set shared_buffers to 32MB in the manifest',
-    };
-  return { state: 'ok', found };
 }
 
 async function shm(): Promise<Result> {

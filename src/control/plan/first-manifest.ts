@@ -3,6 +3,8 @@ import { stringify } from 'yaml';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../../model/spec.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 import type { Inherited } from './inheritance.ts';
+import { memoryText } from '../../manifest/group-keys.ts';
+import { formatSize } from '../../manifest/units.ts';
 
 export interface Detached {
   /** The name of the new cluster. */
@@ -50,6 +52,14 @@ export function detachedManifest(detached: Detached): string {
         storage: 'local',
         commit: 'async',
         ...(Object.keys(settings).length === 0 ? {} : { settings }),
+        ...(group.memory !== undefined && { memory: memoryText(group) }),
+        ...(group.logs && {
+          logs: {
+            format: group.logs.format,
+            file_size: formatSize(group.logs.fileBytes),
+            keep_files: group.logs.keepFiles,
+          },
+        }),
         ...(group.hba === undefined ? {} : { pg_hba: group.hba }),
         ...(group.ident === undefined ? {} : { pg_ident: group.ident }),
         ...inherited?.group,

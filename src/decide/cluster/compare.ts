@@ -39,6 +39,13 @@ export function compareSpecs(
   );
   if (before !== null && status !== null && setsReinit)
     requireRelease(status.agents, 'manual-reinit', '`reinit`');
+  for (const key of ['memory', 'logs'] as const) {
+    const isNew = Object.values(after.groups).some(
+      (group) => group[key] !== undefined && before?.groups[group.name]?.[key] === undefined,
+    );
+    if (before !== null && status !== null && isNew)
+      requireRelease(status.agents, 'memory-and-logs', `\`${key}\``);
+  }
   const changes = diffSpecs(
     before === null ? null : alignRoles(before, after, primaries),
     after,

@@ -4,12 +4,13 @@ import { checkSetting } from '../../engine/settings.ts';
 import type { ClusterDocument, ClusterEdit, NewMember, StatusDocument } from '../../model/api.ts';
 import type { Edited } from '../../model/change.ts';
 import { formatErrors } from '../../manifest/format.ts';
-import type { ClusterSpec, MemberSpec } from '../../model/spec.ts';
+import { isGroupKey, type ClusterSpec, type MemberSpec } from '../../model/spec.ts';
 import {
   addHost,
   addMember,
   removeHost,
   removeMember,
+  setGroupKey,
   setRole,
   setSetting,
 } from '../../manifest/edit.ts';
@@ -67,7 +68,7 @@ export function editCluster(edit: ClusterEdit, current: Current): Edited & { tex
   }
   const group = spec.groups[chooseGroup(Object.keys(spec.groups), edit.group)]!;
   if (edit.kind === 'set') {
-    // `consistency` belongs to the group's router. All other names are PostgreSQL's.
+    // `consistency` belongs to the group's router.
     const { consistency, ...others } = edit.settings;
     if (consistency !== undefined && !group.router)
       throw new PgorbitError(
@@ -84,7 +85,11 @@ export function editCluster(edit: ClusterEdit, current: Current): Edited & { tex
     const settings = Object.entries(others);
     return {
       ...nothing,
-      text: settings.reduce((t, [name, value]) => setSetting(t, group.name, name, value), routed),
+      text: settings.reduce(
+        (t, [name, value]) =>
+          (isGroupKey(name) ? setGroupKey : setSetting)(t, group.name, name, value),
+        routed,
+      ),
       restarts: settings
         .filter(
           ([name, value]) =>

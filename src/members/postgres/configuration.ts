@@ -5,13 +5,19 @@
 import { renderConfig } from '../../engine/config.ts';
 import type { ControlData } from '../../engine/control.ts';
 import { hasRequireAuth, needsCertificate, serverTls } from '../../engine/server-tls.ts';
-import { citusSettingsFor, DEFAULT_SETTINGS, volumeSettings } from '../../engine/settings.ts';
+import {
+  citusSettingsFor,
+  DEFAULT_SETTINGS,
+  logSettings,
+  volumeSettings,
+} from '../../engine/settings.ts';
 import type { SourceServer } from '../../model/adoption.ts';
 import type { Endpoint, Goal } from '../../model/record.ts';
-import type { Account, DriverName } from '../../model/spec.ts';
+import type { Account, DriverName, LogFormat } from '../../model/spec.ts';
 import { type AddressBook, knownIps } from '../../system/addresses.ts';
 import { SILENCE_MS } from '../../system/tcp.ts';
 import { sourceSslMode, type CredentialFiles } from './source.ts';
+import type { DerivedSetting } from '../../model/report.ts';
 
 export interface ConfigurationInput {
   major: number;
@@ -20,6 +26,8 @@ export interface ConfigurationInput {
   driver: DriverName | 'image';
   /** The settings in the manifest. */
   settings: Record<string, string>;
+  derived?: readonly DerivedSetting[] | undefined;
+  logFormat?: LogFormat | undefined;
   goal: Goal;
   /** What the names of the hosts stand for. */
   ips?: AddressBook | undefined;
@@ -75,6 +83,8 @@ export function configurationOf(input: ConfigurationInput): string {
   const own: Record<string, string> = {
     ...DEFAULT_SETTINGS(input.major),
     ...volumeSettings(input.driver),
+    ...logSettings(input.logFormat ?? 'stderr', input.member),
+    ...Object.fromEntries((input.derived ?? []).map(({ name, value }) => [name, value])),
     ...(input.citus && citusSettingsFor(input.major)),
   };
   for (const name of Object.keys(own)) if (own[name] === '') delete own[name];

@@ -22,6 +22,7 @@ import type { ServerProcess } from './server-process.ts';
 import type { Observation } from './observe.ts';
 import type { SettingsInForce } from './settings-in-force.ts';
 import type { PostgresClient } from './client.ts';
+import { needsCollector } from '../../engine/settings.ts';
 
 type Parts = MemberBase<MemberEnvironment> & {
   data: DataDirectory;
@@ -112,6 +113,9 @@ export class Configurator {
     ]);
     this.#reached = reached;
     const { files, text } = await this.#render(standby, goal, data);
+    const { format = 'stderr' } = member.orders.spec.logs ?? {};
+    if (needsCollector(format) && !hurried)
+      await machine.makeCollectorFiles(place.logFile, format, account.user);
     // A certificate may have arrived meanwhile, which the settings then name.
     const named = ownCredentials(member);
     if (!same(named, credentials))
@@ -207,7 +211,16 @@ export class Configurator {
       return { hba, ident, text: [hba, ident, JSON.stringify(ownCredentials(member))].join('\n') };
     });
     const home = this.#reached;
-    const input = [kept, goal, home, limits, orders.record.resets, orders.upgrade, from];
+    const input = [
+      kept,
+      goal,
+      home,
+      limits,
+      orders.record.resets,
+      orders.upgrade,
+      orders.derived,
+      from,
+    ];
     return this.#rendered.of(input, () => {
       const settings = kept ?? ownSettings(member, goal, home, limits);
       const { hba, ident, text } = access;

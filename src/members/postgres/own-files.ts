@@ -28,6 +28,8 @@ export function ownSettings(
     member: place.member,
     driver: place.storage === 'network' ? 'image' : environment.volume.driver,
     settings: orders.spec.settings,
+    derived: orders.derived,
+    logFormat: orders.spec.logs?.format,
     goal,
     ips: orders.ips,
     replication: environment.secrets.replication,

@@ -145,6 +145,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     if (stall !== null) report.stall = stall;
     if (upstreamStall !== null) report.upstreamStall = upstreamStall;
     report.disk = this.disk.report;
+    if (member.orders.derived !== undefined) report.derivedSettings = member.orders.derived;
     if (this.keptData !== undefined) report.keptData = this.keptData;
     if (this.#preparation.report !== undefined) report.restore = this.#preparation.report;
     if (this.#finisher.report !== undefined) report.upgrade = this.#finisher.report;

@@ -78,8 +78,9 @@ export class ServerLog {
   }
 
   async #read(): Promise<string> {
-    return (await this.#machine.logSize(this.#file)) === 0
-      ? ''
-      : this.#machine.readTail(this.#file, this.#from);
+    const size = await this.#machine.logSize(this.#file);
+    // The log has been rotated since the start.
+    if (size < this.#from) this.#from = 0;
+    return size === 0 ? '' : this.#machine.readTail(this.#file, this.#from);
   }
 }

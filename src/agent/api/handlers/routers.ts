@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { logFile } from '../../../members/router/process.ts';
 import { routersDir, type RouterRunner } from '../../../members/router/runner.ts';
 import { PgorbitError } from '../../../system/errors.ts';
-import { readLog } from '../../../system/tail.ts';
+import { followLog } from '../../../system/tail.ts';
 import type { Agent } from '../../agent.ts';
 import { clientsOf } from '../../monitoring/sources.ts';
 import type { Handlers } from '../handler.ts';
@@ -24,7 +24,11 @@ export const ROUTERS_HANDLERS = {
       routersDir(agent.home, agent.config.cluster, agent.config.host),
       request.router,
     );
-    return readLog(logFile(dir), Number(request.offset), Number(request.lines));
+    return followLog(
+      logFile(dir),
+      { offset: Number(request.offset), mark: request.mark },
+      Number(request.lines),
+    );
   },
 
   'GET /v1/router/clients': async (agent, request) => ({

@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { PgorbitError } from '../../../system/errors.ts';
 import { memberDir } from '../../../system/home.ts';
-import { readLog } from '../../../system/tail.ts';
+import { followLog } from '../../../system/tail.ts';
 import { withoutVote } from '../../leading/leader.ts';
 import { nextLive } from '../../live/live.ts';
 import { statusWithChange } from '../../status/current-status.ts';
@@ -23,7 +23,8 @@ export const STATUS_HANDLERS = {
     };
   },
 
-  'GET /v1/logs': async (agent, { group, member, offset, lines }, { caller, signal }) => {
+  'GET /v1/logs': async (agent, request, { caller, signal }) => {
+    const { group, member, offset, lines, mark } = request;
     const record = agent.view.groups.get(group)?.record.members[member];
     if (record?.name !== member)
       throw new PgorbitError('no-such-member', `group ${group} has no member ${member}`);
@@ -31,13 +32,13 @@ export const STATUS_HANDLERS = {
       if (!agent.mayForward()) throw withoutVote();
       return agent
         .clientOf(record.host)
-        .call('GET /v1/logs', { group, member, offset, lines }, { signal, onBehalfOf: caller });
+        .call('GET /v1/logs', request, { signal, onBehalfOf: caller });
     }
     const file = join(
       memberDir(agent.home, agent.config.cluster, agent.config.host, group, member),
       'log',
       'postgresql.log',
     );
-    return readLog(file, Number(offset), Number(lines));
+    return followLog(file, { offset: Number(offset), mark }, Number(lines));
   },
 } satisfies Partial<Handlers>;

@@ -9,8 +9,8 @@ export const routerLog = call({
   name: 'GET /v1/router/log',
   summary: "Lines of a router's log, as GET /v1/logs gives those of a member",
   callers: OWN_HOST,
-  request: z.object({ router, offset: z.string(), lines: z.string() }),
-  answer: z.object({ text: z.string(), offset: z.int() }),
+  request: z.object({ router, offset: z.string(), lines: z.string(), mark: z.string().optional() }),
+  answer: z.object({ text: z.string(), offset: z.int(), mark: z.string().optional() }),
 });
 
 export const routerClients = call({

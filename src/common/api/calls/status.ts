@@ -51,6 +51,7 @@ export const logs = call({
     member: name,
     offset: z.string().describe('from the last answer, or -1 for the end of the log'),
     lines: z.string().describe('the number of lines if `offset` is -1'),
+    mark: z.string().optional().describe('from the last answer, to continue across a rotation'),
   }),
-  answer: z.object({ text: z.string(), offset: z.int() }),
+  answer: z.object({ text: z.string(), offset: z.int(), mark: z.string().optional() }),
 });

@@ -13,6 +13,10 @@ import type { Member } from '../member.ts';
 import { ownTablespaces, placeTablespaces } from '../tablespaces.ts';
 import { stopServer } from './stop.ts';
 import type { RefusedSettings } from '../../../contract/member-files.ts';
+import { settingsIn } from '../../../engine/config.ts';
+import { needsCollector } from '../../../engine/settings.ts';
+
+const COLLECTOR = 'logging_collector';
 
 /** @throws `fenced`, `locked`, `unsafe`, and the errors of startPostgres() */
 export async function start(member: Member, as: 'primary' | 'standby'): Promise<void> {
@@ -22,6 +26,8 @@ export async function start(member: Member, as: 'primary' | 'standby'): Promise<
   const takesOver = orders.goal.kind === 'promote' && traitsOf(place).readsLeftWal;
   if (takesOver && !(await member.folder.look()).standbySignal)
     await member.storage.releaseLeftWal();
+  if (needsCollector(orders.spec.logs?.format))
+    await member.environment.machine.collectorEnded(place.dataDir);
   const failure = await member.server.log.failedStart();
   if (failure !== null && !(await placeTablespaces(member))) {
     const refused = await refusedFor(member, as, failure.error);
@@ -113,6 +119,8 @@ export async function startServer(
       account: environment.account,
       cgroup,
       settings: refused?.settings ?? {},
+      hasCollector:
+        (refused?.settings[COLLECTOR] ?? settingsIn(configured).get(COLLECTOR)) === 'on',
       ...(as === 'primary' && { onLaunch: (one) => member.guard.launched(one) }),
     });
   } catch (error) {

@@ -1,0 +1,36 @@
+/** Measures this host for the groups with `memory`. Each size is read once, so that settings stay. */
+import type { Place } from '../../common/place.ts';
+import { deriveSettings, sharingOf, type Capacity } from '../../manifest/sizing.ts';
+import type { DerivedSetting } from '../../model/report.ts';
+import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
+import { diskSpace } from '../../system/disk-space.ts';
+import { usableMemory } from '../../system/memory-limit.ts';
+
+export class HostSizing {
+  #memory: number | undefined;
+  readonly #disks = new WeakMap<Place, number>();
+
+  async of(spec: ClusterSpec, group: GroupSpec, place: Place): Promise<DerivedSetting[]> {
+    this.#memory ??= usableMemory();
+    const sharing = sharingOf(spec, place.host);
+    // A volume with a size can grow, and one on a storage host can't be measured from here.
+    const volume = place.storage === 'local' ? undefined : spec.volumes[group.volume ?? ''];
+    const bytes = volume?.size ?? (place.storage === 'network' ? 0 : await this.#diskOf(place));
+    const servers = volume === undefined ? sharing.servers : serversOn(spec, volume.name);
+    const disk: Capacity['disk'] = bytes > 0 ? { bytes, servers } : null;
+    return deriveSettings(group, sharing, { memory: this.#memory, disk });
+  }
+
+  /** 0 for a broken disk, whose member still has to get its orders. */
+  async #diskOf(place: Place): Promise<number> {
+    const bytes =
+      this.#disks.get(place) ?? (await diskSpace(place.dir).catch(() => null))?.totalBytes ?? 0;
+    this.#disks.set(place, bytes);
+    return bytes;
+  }
+}
+
+const serversOn = ({ groups }: ClusterSpec, volume: string): number =>
+  Object.values(groups)
+    .flatMap((group) => (group.volume === volume ? Object.values(group.members) : []))
+    .filter(({ role }) => role === 'primary' || role === 'replica').length || 1;
