@@ -14,7 +14,7 @@ const USAGE =
 /** npm runs a script in the project's folder, wherever it was called. */
 const given = (path: string): string => resolve(process.env['INIT_CWD'] ?? '.', path);
 
-function main(): void {
+async function main(): Promise<void> {
   const { values } = parseArgs({
     options: {
       node: { type: 'string', default: process.execPath },
@@ -48,7 +48,7 @@ function main(): void {
   const scratch = mkdtempSync(join(tmpdir(), 'pgorbit-package-'));
   try {
     const root = join(scratch, 'root');
-    writeTree(join(root, 'usr'), node, version);
+    await writeTree(join(root, 'usr'), node, version);
     if (only !== 'deb') publish('tar.gz', (file) => writeTarball(root, file, quick));
     if (only !== 'tar') publish('deb', (file) => writeDeb(root, file, version, quick));
   } finally {
@@ -57,7 +57,7 @@ function main(): void {
 }
 
 try {
-  main();
+  await main();
 } catch (error) {
   console.error(`${(error as Error).message}\n${USAGE}`);
   process.exitCode = 1;

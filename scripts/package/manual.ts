@@ -1,7 +1,20 @@
 /** Makes the manual page from the help of all commands: groff_man(7). */
+import { runCommandLine } from '../../src/cli/program.ts';
 
-/** Returns the help of the command to which these words lead. */
-type Help = (path: readonly string[]) => string;
+/** The help of the command to which these words lead. A process for each would take much longer. */
+async function helpOf(path: readonly string[]): Promise<string> {
+  const parts: string[] = [];
+  const code = await runCommandLine([...path, '--help'], {
+    env: {},
+    cwd: '/',
+    stdin: process.stdin,
+    stdout: { write: (text: string) => parts.push(text) > 0 },
+    stderr: process.stderr,
+    signal: new AbortController().signal,
+  });
+  if (code !== 0) throw new Error(`pgorbit ${path.join(' ')} has no help`);
+  return parts.join('');
+}
 
 const GLYPHS: Readonly<Record<string, string>> = {
   '\\': '\\e',
@@ -32,23 +45,26 @@ function renderParagraph(text: string): string {
 const paragraphsOf = (help: string): string[] => help.trim().split(/\n{2,}/);
 
 /** The sections of all commands below `path`, whose own help is `text`. */
-function sectionsBelow(path: readonly string[], text: string, help: Help): string[] {
-  return paragraphsOf(text)
+async function sectionsBelow(path: readonly string[], text: string): Promise<string[]> {
+  const names = paragraphsOf(text)
     .filter((paragraph) => path.length === 0 || paragraph.startsWith('Commands:'))
     .flatMap((paragraph) => paragraph.match(/(?<=^ {2})[a-z][a-z-]*/gm) ?? [])
-    .filter((name) => name !== 'help' && name !== 'pgorbit')
-    .flatMap((name) => {
-      const command = [...path, name];
-      const own = help(command);
-      return [`.SS pgorbit ${escaped(command.join(' '))}`].concat(
-        paragraphsOf(own).map(renderParagraph),
-        sectionsBelow(command, own, help),
-      );
-    });
+    .filter((name) => name !== 'help' && name !== 'pgorbit');
+  const sections: string[] = [];
+  for (const name of names) {
+    const command = [...path, name];
+    const help = await helpOf(command);
+    sections.push(
+      `.SS pgorbit ${escaped(command.join(' '))}`,
+      ...paragraphsOf(help).map(renderParagraph),
+      ...(await sectionsBelow(command, help)),
+    );
+  }
+  return sections;
 }
 
-export function manualPage(version: string, help: Help): string {
-  const overview = help([]);
+export async function manualPage(version: string): Promise<string> {
+  const overview = await helpOf([]);
   const [usage = '', summary = '', ...rest] = paragraphsOf(overview);
   return `.\\" -*- coding: UTF-8 -*-
 .TH PGORBIT 1 "" "pgorbit ${version}"
@@ -61,7 +77,7 @@ ${escaped(usage.replace('Usage: ', ''))}
 .SH DESCRIPTION
 ${rest.map(renderParagraph).join('\n')}
 .SH COMMANDS
-${sectionsBelow([], overview, help).join('\n')}
+${(await sectionsBelow([], overview)).join('\n')}
 .SH SEE ALSO
 The guides and the reference are in share/doc/pgorbit, below /usr or the folder of the tarball.
 `;

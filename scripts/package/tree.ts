@@ -35,7 +35,7 @@ function write(file: string, content: string | Buffer, mode = 0o644): void {
   writeFileSync(file, content, { mode });
 }
 
-export function writeTree(prefix: string, node: NodeBuild, version: string): void {
+export async function writeTree(prefix: string, node: NodeBuild, version: string): Promise<void> {
   const lib = join(prefix, 'lib/pgorbit');
   copy(node.program, join(lib, 'node'));
   for (const name of ['bin', 'package.json', 'node_modules/koffi', NATIVE])
@@ -48,7 +48,7 @@ export function writeTree(prefix: string, node: NodeBuild, version: string): voi
   const pgorbit = (...args: string[]): string => outputOf(join(prefix, 'bin/pgorbit'), args);
   for (const [shell, file] of Object.entries(COMPLETIONS))
     write(join(prefix, file), pgorbit('completion', shell));
-  const page = manualPage(version, (path) => pgorbit(...path, '--help'));
+  const page = await manualPage(version);
   write(join(prefix, 'share/man/man1/pgorbit.1.gz'), gzipSync(page));
 
   const doc = join(prefix, 'share/doc/pgorbit');
