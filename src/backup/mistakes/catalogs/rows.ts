@@ -15,12 +15,44 @@ export const isInvalid = (database: Buffer): boolean => database.readInt32LE(80)
 
 /** By the numbers of pg_wchar.h, as far as Node knows them. */
 const ENCODINGS =
-  '- euc-jp gbk euc-kr - euc-jp - - latin1 latin2 latin3 latin4 latin5 latin6 iso-8859-13 iso-8859-14 iso-8859-15 - cp1256 cp1258 cp866 windows-874 koi8-r cp1251 cp1252 iso-8859-5 iso-8859-6 iso-8859-7 iso-8859-8 cp1250 cp1253 cp1254 cp1255 cp1257 koi8-u'.split(
+  '- euc-jp gbk euc-kr - euc-jp - - - latin2 latin3 latin4 - latin6 iso-8859-13 iso-8859-14 iso-8859-15 - cp1256 cp1258 - windows-874 koi8-r cp1251 - iso-8859-5 iso-8859-6 iso-8859-7 iso-8859-8 cp1250 cp1253 cp1254 cp1255 cp1257'.split(
     ' ',
   );
 
+const [LATIN1, LATIN5, LATIN10, WIN866, WIN1252, KOI8U] = [8, 12, 17, 20, 24, 34];
+
+/**
+ * The characters from the byte `first` on; the others are those of Latin-1. TextDecoder lacks LATIN10,
+ * and its tables for the rest differ from PostgreSQL's, depending on the release of Node.
+ */
+const OWN_TABLES: Readonly<Record<number, { first: number; characters: string }>> = {
+  [LATIN1]: { first: 0, characters: '' },
+  [LATIN5]: { first: 0xd0, characters: 'ĞÑÒÓÔÕÖ×ØÙÚÛÜİŞßàáâãäåæçèéêëìíîïğñòóôõö÷øùúûüışÿ' },
+  [LATIN10]: {
+    first: 0xa1,
+    characters:
+      'ĄąŁ€„Š§š©Ș«Ź\xadźŻ°±ČłŽ”¶·žčș»ŒœŸżÀÁÂĂÄĆÆÇÈÉÊËÌÍÎÏĐŃÒÓÔŐÖŚŰÙÚÛÜĘȚßàáâăäćæçèéêëìíîïđńòóôőöśűùúûüęțÿ',
+  },
+  [WIN866]: {
+    first: 0x80,
+    characters:
+      'АБВГДЕЖЗИЙКЛМНОПРСТУФХЦЧШЩЪЫЬЭЮЯабвгдежзийклмноп░▒▓│┤╡╢╖╕╣║╗╝╜╛┐└┴┬├─┼╞╟╚╔╩╦╠═╬╧╨╤╥╙╘╒╓╫╪┘┌█▄▌▐▀рстуфхцчшщъыьэюяЁёЄєЇїЎў°∙·√№¤■\xa0',
+  },
+  [KOI8U]: {
+    first: 0x80,
+    characters:
+      '─│┌┐└┘├┤┬┴┼▀▄█▌▐░▒▓⌠■∙√≈≤≥\xa0⌡°²·÷═║╒ёє╔ії╗╘╙╚╛ґ╝╞╟╠╡ЁЄ╣ІЇ╦╧╨╩╪Ґ╬©юабцдефгхийклмнопярстужвьызшэщчъЮАБЦДЕФГХИЙКЛМНОПЯРСТУЖВЬЫЗШЭЩЧЪ',
+  },
+  [WIN1252]: { first: 0x80, characters: '€?‚ƒ„…†‡ˆ‰Š‹Œ?Ž??‘’“”•–—˜™š›œ?žŸ' },
+};
+
 export function nameOf(row: Buffer, encoding = 0): string {
   const bytes = row.subarray(4, row.indexOf(0, 4));
+  const own = OWN_TABLES[encoding];
+  if (own !== undefined)
+    return [...bytes]
+      .map((byte) => own.characters[byte - own.first] ?? String.fromCharCode(byte))
+      .join('');
   const label = ENCODINGS[encoding] ?? '-';
   if (label !== '-') return new TextDecoder(label).decode(bytes);
   return bytes.toString(isUtf8(bytes) ? 'utf8' : 'latin1');
