@@ -361,9 +361,18 @@ export class S3Client {
    */
   async uploads(prefix: string): Promise<{ key: string; id: string }[]> {
     const all: { key: string; id: string }[] = [];
-    try {
-      for await (const { uploads } of this.#paged({ uploads: '', prefix }, readUploads))
+    const collect = async (query: Query): Promise<void> => {
+      for await (const { uploads } of this.#paged({ uploads: '', ...query }, readUploads))
         all.push(...uploads.filter(({ key }) => key.startsWith(prefix)));
+    };
+    try {
+      await collect({ prefix });
+      // MinIO takes a prefix for a whole key, but lists all uploads without one. A policy or
+      // another server may refuse that.
+      if (all.length === 0)
+        await collect({}).catch((error: unknown) => {
+          if (statusOf(error) === null) throw error;
+        });
     } catch (error) {
       if (!isUnsupported(error)) throw this.#explain(error, prefix);
     }

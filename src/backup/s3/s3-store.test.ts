@@ -196,7 +196,8 @@ describe('large objects', () => {
     expect(s3.uploads()).toEqual([]);
   });
 
-  it('leave parts after an interrupted upload, until their folder is cleared', async () => {
+  it.each(['AWS', 'MinIO'])('leave parts on %s until their folder is cleared', async (kind) => {
+    s3 = await TestS3.start(cleanup, { exactUploads: kind === 'MinIO' });
     const store = s3.store({ limits });
     await store.begin('f/one');
     s3.fault = ({ method, query }) =>
@@ -204,10 +205,20 @@ describe('large objects', () => {
     expect(await upload(store, { large })).toHaveLength(1);
     expect(s3.uploads()).toMatchObject([{ key: 'here/f/one/data/large' }]);
     s3.fault = () => null;
+    await store.begin('g/other');
     await store.clear('g');
     expect(s3.uploads()).toHaveLength(1);
     await store.clear('f');
     expect([s3.uploads(), await store.folders('f')]).toEqual([[], []]);
+  });
+
+  it("are removed by keys that may not list the whole bucket's uploads", async () => {
+    const store = s3.store({ limits });
+    await upload(store, { large });
+    const denied: Fault = { kind: 'status', status: 403, code: 'AccessDenied' };
+    const refusals = spoil(denied, 1, ({ query }) => 'uploads' in query && !('prefix' in query));
+    await store.remove('f/one');
+    expect([refusals.left, await store.get('f/one/data/large')]).toEqual([0, null]);
   });
 
   it("count towards the writer's backlog only until they are uploaded", async () => {

@@ -55,6 +55,8 @@ export interface TestS3Options {
   conditional?: boolean | 'oss' | 'oss with versions';
   /** The number of objects in one page of a list. */
   page?: number;
+  /** Whether a list of uploads takes its prefix for a whole key, as MinIO does. */
+  exactUploads?: boolean;
 }
 
 interface Context extends Omit<Asked, 'key'> {
@@ -243,7 +245,11 @@ export class TestS3 {
       return fail(context, 409, 'FileAlreadyExists');
     if (method === 'GET' && key === '' && query['list-type'] === '2') return this.#list(context);
     if (method === 'GET' && key === '' && 'uploads' in query) {
-      const found = this.uploads().filter((one) => one.key.startsWith(query['prefix'] ?? ''));
+      const { prefix = '' } = query;
+      const isExact = this.#options.exactUploads === true && prefix !== '';
+      const found = this.uploads().filter((one) =>
+        isExact ? one.key === prefix : one.key.startsWith(prefix),
+      );
       return xml(
         context,
         `<ListMultipartUploadsResult><IsTruncated>false</IsTruncated>${found.map((one) => `<Upload><Key>${one.key}</Key><UploadId>${one.id}</UploadId></Upload>`).join('')}</ListMultipartUploadsResult>`,
