@@ -130,6 +130,26 @@ describe.each(suiteVersions(18))('after an upgrade to PostgreSQL %i', (major) =>
     ).toEqual([{ analyzed: 1, updated: true }]);
   });
 
+  it("leaves out an update whose script could call another role's code", async () => {
+    await run('create role app', 'create database shop owner app');
+    const shop = server.session('shop');
+    onTestFinished(() => shop.close());
+    await shop.query(`create schema apart; create extension citext schema public version '1.4';
+      create extension amcheck schema public version '1.0';
+      create extension pg_buffercache schema apart version '1.2';
+      create extension cube schema public; create extension earthdistance schema apart;
+      update pg_extension set extversion = '1.0' where extname = 'earthdistance';
+      create function public.mine() returns int return 1; alter function public.mine owner to app`);
+    const left = (await finish()).filter(({ database }) => database === 'shop');
+    const unsafe = { isUnsafe: true, why: expect.stringContaining('"mine"') };
+    expect(left).toMatchObject([
+      { sql: 'alter extension amcheck update', ...unsafe },
+      { sql: 'alter extension earthdistance update', ...unsafe },
+    ]);
+    const outdated = `select name from pg_available_extensions where installed_version <> default_version order by 1`;
+    expect(await shop.query(outdated)).toEqual([{ name: 'amcheck' }, { name: 'earthdistance' }]);
+  });
+
   it('follows the WAL across a promotion', async () => {
     const since = await position();
     await server.stop();

@@ -8,6 +8,7 @@ import { KEEPS_STATISTICS } from '../model/versions.ts';
 import { eachOf } from '../system/each-of.ts';
 import { sleep } from '../system/lifecycle.ts';
 import { withoutTriggers } from './event-triggers.ts';
+import { foreignCodeIn } from './foreign-code.ts';
 import { asOwn, MARK_AS_OWN } from './own-transaction.ts';
 import { inSession, type Sql } from './sql.ts';
 
@@ -24,9 +25,11 @@ export interface Statement {
   sql: string;
 }
 
-/** A statement that has failed, and that a person has to run. */
+/** A statement that has failed or was left out, and that a person has to run. */
 export interface LeftUndone extends Statement {
   why: string;
+  /** Set if it was not tried, because it could run other roles' code as a superuser. */
+  isUnsafe?: true;
 }
 
 /** The statistics targets of `vacuumdb --analyze-in-stages` before its last stage. */
@@ -53,10 +56,24 @@ const DROPPED = /^(42P01|3F000)$/;
 const DATABASES = `select datname::text as name from pg_database
 where datallowconn and datconnlimit <> -2 order by datistemplate, oid desc`;
 
-/** In the order of their creation, so that each comes after those that it requires. */
-const OUTDATED = `select format('alter extension %I update', extname) as sql
+/** The search path of a script has the schemas of its extension and of those that this requires. */
+const SEARCHED = `select extnamespace from pg_extension x where x.oid = e.oid
+  or x.extname in (select unnest(requires) from versions v where v.name = e.extname)`;
+
+/**
+ * In the order of their creation, so that each comes after those that it requires. The scripts of a
+ * trusted extension are safe in a schema that others can write to.
+ */
+const OUTDATED = `with versions as (table pg_available_extension_versions)
+select format('alter extension %I update', extname) as sql,
+  case when (extname, default_version) not in (select name, version from versions where trusted)
+    then ${foreignCodeIn(SEARCHED)} end as "foreignCode"
 from pg_extension e join pg_available_extensions a on a.name = e.extname
 where extversion <> default_version order by e.oid`;
+
+interface Update extends Statement {
+  foreignCode: string | null;
+}
 
 /**
  * `missing` is the condition of `vacuumdb --missing-stats-only`: a column, an expression of an index
@@ -84,7 +101,7 @@ interface Table {
 }
 
 /**
- * @returns the statements that have failed
+ * @returns the statements that are left to a person
  * @throws if the server can't be used
  */
 export async function finishUpgrade(work: AfterUpgrade): Promise<LeftUndone[]> {
@@ -116,22 +133,38 @@ export async function finishUpgrade(work: AfterUpgrade): Promise<LeftUndone[]> {
   for (const [index, target] of keeps ? [] : QUICK_TARGETS.entries())
     await analyze(leaves, target, `analyze, stage ${index + 1} of ${QUICK_TARGETS.length + 1}`);
   const left = [
-    ...(await runAll(work, {
-      what: 'update extensions',
-      statements: await inAllDatabases<Statement>(work, OUTDATED, (database, why) =>
-        unread.push({ database, sql: 'alter extension NAME update', why }),
-      ),
-      settings: `set lock_timeout = ${UPDATE_LOCK_MS}`,
-      wrap: (sql) => asOwn(withoutTriggers(sql)),
-      sessions: 1,
-      attempts: ATTEMPTS,
-    })),
+    ...(await updateExtensions(work)),
     ...(await analyze(keeps ? missing : tables, null, keeps ? 'analyze' : 'analyze, last stage')),
   ];
   // None of the commits has waited for the voters. This one does, so that no failover undoes them.
   onProgress('wait for the voters');
   await query(work, 'postgres', `set local synchronous_commit = on; ${MARK_AS_OWN}`);
   return [...unread, ...left];
+}
+
+async function updateExtensions(work: AfterUpgrade): Promise<LeftUndone[]> {
+  const left: LeftUndone[] = [];
+  const updates = await inAllDatabases<Update>(work, OUTDATED, (database, why) =>
+    left.push({ database, sql: 'alter extension NAME update', why }),
+  );
+  const statements: Statement[] = [];
+  for (const { foreignCode, ...statement } of updates)
+    if (foreignCode === null) statements.push(statement);
+    else
+      left.push({
+        ...statement,
+        why: `its script runs as a superuser, and could call code of other roles, such as ${JSON.stringify(foreignCode)}`,
+        isUnsafe: true,
+      });
+  const failed = await runAll(work, {
+    what: 'update extensions',
+    statements,
+    settings: `set lock_timeout = ${UPDATE_LOCK_MS}`,
+    wrap: (sql) => asOwn(withoutTriggers(sql)),
+    sessions: 1,
+    attempts: ATTEMPTS,
+  });
+  return [...left, ...failed];
 }
 
 async function query<T extends object>(

@@ -1,5 +1,6 @@
 /** Reads what a server has of the declared roles and databases. It reads only catalogs. */
 import type { DatabaseSpec, Declared } from '../../model/declared.ts';
+import { foreignCodeIn } from '../foreign-code.ts';
 import { inSession, type Sql } from '../sql.ts';
 import { hasGivenName, isPrivate } from '../undo/private-tables.ts';
 import { NEWEST } from '../../model/versions.ts';
@@ -84,10 +85,7 @@ from pg_database join pg_roles r on r.oid = datdba where datname::text = any ($1
 const CONTENTS = `
 select array(select extname::text from pg_extension) as extensions,
   (select ${holders('nspacl', 'CREATE')} from pg_namespace where nspname = 'public') as creators,
-  (select min(name::text) from (
-      select proname, pronamespace, proowner from pg_proc where prorettype <> 'trigger'::regtype
-      union all select oprname, oprnamespace, oprowner from pg_operator) as code(name, schema, owner)
-    join pg_roles r on r.oid = owner where schema = to_regnamespace('public') and not rolsuper) as "foreignCode"`;
+  ${foreignCodeIn("to_regnamespace('public')")} as "foreignCode"`;
 
 /** $1 is the role, and $2 its privileges by the kind of object. */
 const IS_GRANTED = `

@@ -103,11 +103,14 @@ function describe(left: readonly LeftUndone[]): string[] {
   const named = left
     .slice(0, MOST_NAMED)
     .map(
-      ({ database, sql, why }) =>
-        `run \`${sql}\` in database ${database}; it has failed: ${why.slice(0, LONGEST_REASON)}`,
+      ({ database, sql, why, isUnsafe }) =>
+        `run \`${sql}\` in database ${database}${isUnsafe ? ' if you trust its functions' : '; it has failed'}: ${why.slice(0, LONGEST_REASON)}`,
     );
   const more = left.length - named.length;
   return more === 0
     ? named
-    : [...named, `${more} more statements have failed: see \`pgorbit logs\``];
+    : [
+        ...named,
+        `${more} more statements are left: see \`pgorbit logs\` and the view pg_available_extensions`,
+      ];
 }
