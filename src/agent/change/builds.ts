@@ -10,7 +10,7 @@ import {
   requireFit,
   type JudgeOptions,
 } from '../../engine/builds/judge.ts';
-import { describeMended, MENDED_INDEXES, passesMending } from '../../engine/builds/mended.ts';
+import { describeMended, mendedIndexes, passesMending } from '../../engine/builds/mended.ts';
 import { librariesIn, questionOf, readNeeds } from '../../engine/builds/needs.ts';
 import { inEachDatabase } from '../../engine/each-database.ts';
 import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
@@ -199,7 +199,13 @@ async function judgeMove(check: Check, { group, purpose, hosts }: Move): Promise
         verdict.obstacles.push(...(await (stale ??= staleObstacles(check, group, server!))));
       if (purpose === 'replace' && old !== null && passesMending(old.build.version, build.version))
         verdict.warnings.push(
-          ...(await (mended ??= mendedWarnings(check, group, server!, build.version))),
+          ...(await (mended ??= mendedWarnings(
+            check,
+            group,
+            server!,
+            old.build.version,
+            build.version,
+          ))),
         );
       if (purpose === 'join' && old !== null) {
         const { obstacles, warnings } = judgeProcessor(needs, build, old.build, options);
@@ -288,12 +294,15 @@ async function mendedWarnings(
   check: Check,
   group: string,
   server: MemberStatus,
-  version: string,
+  from: string,
+  to: string,
 ): Promise<BuildFinding[]> {
   const names = await inEachDatabase(sessionsOn(check, group, server), async (sql, database) =>
-    (await sql.query<{ name: string }>(MENDED_INDEXES)).map(({ name }) => `${name} in ${database}`),
+    (await sql.query<{ name: string }>(mendedIndexes(from, to))).map(
+      ({ name }) => `${name} in ${database}`,
+    ),
   );
-  return names.length === 0 ? [] : [{ code: 'release-notes', ...describeMended(names, version) }];
+  return names.length === 0 ? [] : [{ code: 'release-notes', ...describeMended(names, from, to) }];
 }
 
 function sessionsOn(

@@ -3,7 +3,7 @@ import { MIGRATION_NOTE, REINDEX_NOTE, type UpgradeNote } from '../../model/upgr
 import { KEEPS_STATISTICS } from '../../model/versions.ts';
 import { PgorbitError, type ErrorCode } from '../../system/errors.ts';
 import { firstOf } from '../../system/first-of.ts';
-import { describeMended, passesMending } from '../builds/mended.ts';
+import { describeMended } from '../builds/mended.ts';
 import { CARRIES_LOGICAL, type Database, type Slot, type Survey } from './survey.ts';
 
 export interface Obstacle {
@@ -112,8 +112,8 @@ export function mendedNotes(
   to: string,
 ): UpgradeNote[] {
   const names = inDatabases(databases, ({ mended }) => mended);
-  if (names.length === 0 || !passesMending(from, to)) return [];
-  const { message, hint } = describeMended(names, to);
+  if (names.length === 0) return [];
+  const { message, hint } = describeMended(names, from, to);
   return [{ code: MIGRATION_NOTE, message: `${message}; ${hint}` }];
 }
 

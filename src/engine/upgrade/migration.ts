@@ -1,6 +1,6 @@
 /**
  * The incompatibilities that the section "Migration" of the release notes names, and that neither
- * pg_upgrade nor the other checks refuse. docs/guide/major-upgrade.md says what becomes of each item.
+ * pg_upgrade nor the other checks refuse. docs/reference/major-upgrade.md says what becomes of each item.
  * Pure.
  */
 import { MIGRATION_NOTE, type UpgradeNote } from '../../model/upgrade.ts';
@@ -21,11 +21,32 @@ const OWN_FUNCTIONS = `pg_proc p join pg_language l on l.oid = prolang where p.o
 const mentioning = (pattern: string): string =>
   `select p.oid::regproc::text from ${OWN_FUNCTIONS} and prosrc ~* '${pattern}'`;
 
+/**
+ * The functions that indexes, materialized views and statistics reach, also through views, operators,
+ * aggregates, domains and parsed functions. One that sets the search path passes it on to the others.
+ */
+const MAINTAINED = `with recursive reached(catalog, id) as (
+    select tableoid, oid from pg_class where relkind in ('i', 'I', 'm') and oid >= 16384
+    union select tableoid, oid from pg_statistic_ext
+    union select used.* from reached, lateral (
+      select refclassid, refobjid from pg_depend where (classid, objid) = (catalog, id)
+        and not exists (select from pg_class c where (c.tableoid, c.oid) = (refclassid, refobjid) and relkind <> 'v')
+        and not exists (select from pg_proc f where (f.tableoid, f.oid) = (refclassid, refobjid) and concat(proconfig) ~ 'search_path=')
+      union all select tableoid, oid from pg_rewrite where catalog = 'pg_class'::regclass and ev_class = id and ev_type = '1'
+      union all select tableoid, oid from pg_constraint where catalog = 'pg_type'::regclass and contypid = id) used)
+  select id from reached where catalog = 'pg_proc'::regclass`;
+
 const ITEMS: readonly Item[] = [
   {
     since: 16,
-    affected: `${mentioning('\\mcursor\\s*(for|is|\\()')} and prorettype = 'refcursor'::regtype`,
+    affected: `${mentioning('\\mcursor\\s*(for|is|\\()')}
+      and (prorettype = 'refcursor'::regtype or prosrc ~* '\\mopen\\M')`,
     text: "a bound cursor of PL/pgSQL no longer has its variable's name unless the function assigns it",
+  },
+  {
+    since: 16,
+    affected: mentioning('pg_get_wal_(records_info|stats)_till_end_of_wal'),
+    text: 'pg_walinspect lacks the functions that end in _till_end_of_wal, which these functions use',
   },
   {
     since: 16,
@@ -36,16 +57,20 @@ const ITEMS: readonly Item[] = [
   {
     since: 17,
     affected: `select p.oid::regproc::text from ${OWN_FUNCTIONS}
-      and lanname in ('sql', 'plpgsql') and prosqlbody is null and concat(proconfig) !~ 'search_path='
-      and exists (select from pg_depend d left join pg_rewrite r on (classid, objid) = ('pg_rewrite'::regclass, r.oid)
-        join pg_class c on c.oid = case classid when 'pg_class'::regclass then objid else ev_class end
-        where (refclassid, refobjid) = ('pg_proc'::regclass, p.oid) and relkind in ('i', 'I', 'm'))`,
-    text: 'REINDEX, ANALYZE and REFRESH ignore the search path, so functions of indexes and materialized views need qualified names or SET search_path',
+      and lanname in ('sql', 'plpgsql') and prosqlbody is null and p.oid in (${MAINTAINED})`,
+    text: 'REINDEX, ANALYZE and REFRESH ignore the search path, so functions of indexes, statistics and materialized views need qualified names or SET search_path',
   },
   {
     since: 17,
-    affected: mentioning('pg_stat_(bgwriter|progress_vacuum|statements|slru)|(coll|dat)iculocale'),
+    affected: mentioning(
+      'pg_stat_(bgwriter|progress_vacuum|statements|slru)|(coll|dat)iculocale|element_types',
+    ),
     text: 'columns of statistics views and catalogs were renamed or removed, which these functions may use',
+  },
+  {
+    since: 17,
+    affected: mentioning('pg_walfile_name|(att|stx)stattarget|pgrowlocks'),
+    text: 'pg_walfile_name(), pgrowlocks() and the statistics targets in the catalogs can have other values, which these functions may use',
   },
   {
     since: 18,
@@ -81,8 +106,8 @@ const ITEMS: readonly Item[] = [
 
 /** What only the applications can tell. */
 const UNSEEN: Record<number, string> = {
-  16: 'REINDEX DATABASE leaves out the catalogs; a membership keeps the INHERIT with which it was granted; SHOW lc_collate and lc_ctype fail',
-  17: 'monitoring finds other columns in pg_stat_bgwriter, pg_stat_statements and pg_stat_progress_vacuum; an interval has "ago" only at its end',
+  16: 'REINDEX DATABASE leaves out the catalogs; a membership keeps the INHERIT with which it was granted; SHOW lc_collate and lc_ctype fail; a rule ON SELECT no longer turns a table into a view; pg_walinspect lacks the functions that end in _till_end_of_wal',
+  17: 'creating and maintaining indexes and materialized views ignores the search path in their functions; monitoring finds other columns in pg_stat_bgwriter, pg_stat_statements and pg_stat_progress_vacuum; an interval has "ago" only at its end; at the boundary of two segments, pg_walfile_name() names the later one; SET SESSION AUTHORIZATION needs a user who is still a superuser; the default of attstattarget and stxstattarget is null; pgrowlocks has other names for lock modes',
   18: "COPY of a CSV file no longer ends at \\., which older psql expects; the abbreviations of the session's time zone take precedence",
   19: 'JIT is off by default; standard_conforming_strings is always on; json_array() of no rows is [], not null; logins with MD5, or with a password that expires soon, get a warning',
 };

@@ -1,7 +1,7 @@
 /** Asks the running primary for everything that decides whether and how it can be upgraded. */
 import { basename, join } from 'node:path';
 import { readdir } from '../../system/paths/fs.ts';
-import { MENDED_INDEXES } from '../builds/mended.ts';
+import { mendedIndexes } from '../builds/mended.ts';
 import { AUTO_CONF_FILE, CONFIG_FILE } from '../config.ts';
 import { isProtected } from '../settings.ts';
 import type { Builds, UpgradeJob } from './job.ts';
@@ -33,7 +33,7 @@ export interface Database {
   versionedValues: string[];
   /** See textSearch(). */
   textSearch: string[];
-  /** See MENDED_INDEXES. */
+  /** See mendedIndexes(). */
   mended: string[];
   /** See migrationQuery(). */
   migration: string[][];
@@ -150,7 +150,7 @@ select count(*)::int as relations,
   or exists (select from pg_shdepend where deptype = 'a' and (classid, objid) in (select * from own)
     and dbid = (select oid from pg_database where datname = current_database())
     and refobjid::regrole::text not in ('pg_monitor', 'pgorbit_monitor')) as "usesOwnObjects",
-  array(${MENDED_INDEXES}) as mended,
+  array(${mendedIndexes(running.version, next.version)}) as mended,
   array(${VERSIONED_VALUES}) as "versionedValues",
   array(${textSearch(running.major, next.major)}) as "textSearch"
 from pg_class`;
