@@ -92,6 +92,8 @@ export class SettingsInForce {
   /** Called after the agent has written the configuration and had the server reload it. */
   reloaded(): void {
     this.#replacing = this.#read.loadedAt;
+    // The signal may reach the agent's session late, and a restart needs the former values first.
+    this.#read.at = -Infinity;
   }
 
   /**
