@@ -43,6 +43,16 @@ test('all nodes have the roles, and `up` repairs a single one', async () => {
     await expect.poll(() => as(role, count), WAIT).toEqual([[20]]);
 });
 
+test('`read_except` closes a table on all nodes', async () => {
+  const declared = DECLARED.replace('read: [reports]', '$&, read_except: [t]');
+  const manifest = shardedManifest({ version: 18, firstPort: cluster.firstPort });
+  await cluster.up(manifest.replace('  dn1:', `${declared}  dn1:`));
+  await expect(as('reports', 'table t')).rejects.toThrow('permission denied');
+  const may = "select has_table_privilege('reports', 't', 'select')";
+  expect(await runAt(await cluster.uri('--member', 'd2', '--db', 'shop'), may)).toEqual([[false]]);
+  await expect.poll(drift, WAIT).toEqual([]);
+});
+
 test.skipIf(!existsSync(PSQL))(
   'a coordinator is verified, and the console keeps its passwords (needs PostgreSQL 15)',
   async () => {

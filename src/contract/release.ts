@@ -37,6 +37,7 @@ const FEATURES = {
   /** Coordinators need no function that reads tables as a superuser. */
   'full-views': '0.4.0',
   'memory-and-logs': '0.4.0',
+  'read-except': '0.4.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

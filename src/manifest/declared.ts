@@ -69,6 +69,22 @@ function* checkDatabase({ group, at, isValid }: GroupInput, database: DatabaseSp
   if (!isValid(...at, 'roles')) return;
   const declared = (group.roles ?? []).map(({ name }) => name);
   const { name, owner, read, write } = database;
+  if (database.readExcept?.length) {
+    const path = [...at, 'databases', name, 'read_except'];
+    const reader = read.find((role) => role === owner || write.includes(role));
+    if (group.usesCitus)
+      yield inKey(
+        path,
+        '`read_except` would leave the shards of Citus open',
+        'GRANT instead of `read`',
+      );
+    else if (reader !== undefined)
+      yield inKey(
+        path,
+        `\`read_except\` has no effect on ${describe(reader)}, which is also the owner or in \`write\``,
+        'only other roles in `read`',
+      );
+  }
   const uses = [
     ...(owner === undefined ? [] : [{ role: owner, keys: ['owner'] }]),
     ...write.map((role, i) => ({ role, keys: ['write', String(i)] })),

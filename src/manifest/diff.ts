@@ -161,7 +161,11 @@ function declaredFields({
     role: Object.fromEntries(
       roles.map((one) => entry(one.name, { ...one.settings, password_file: one.passwordFile })),
     ),
-    database: Object.fromEntries(databases.map(({ name, ...values }) => entry(name, values))),
+    database: Object.fromEntries(
+      databases.map(({ name, readExcept, ...values }) =>
+        entry(name, { ...values, read_except: readExcept }),
+      ),
+    ),
   };
 }
 

@@ -177,6 +177,7 @@ function declared(value: Mapping, baseDir: string): Pick<GroupSpec, 'roles' | 'd
       ...(owner !== undefined && { owner }),
       extensions: listed('extensions'),
       read: listed('read'),
+      ...('read_except' in mapping(one) && { readExcept: listed('read_except') }),
       write: listed('write'),
     };
   });

@@ -191,6 +191,18 @@ const DeclaredDatabase = mapping('`{ owner, extensions, read, write }`', {
     .describe('The extensions to create in the database.')
     .optional(),
   read: roleList('The roles that may read all tables.'),
+  read_except: z
+    .array(
+      z
+        .string({ error: "a table's name" })
+        .refine((table) => /^[^\p{Cc}\p{Cs}]+$/u.test(table), { error: "a table's name" }),
+      { error: 'a list of tables: `[secrets, hr.pay]`' },
+    )
+    .nullable()
+    .describe(
+      'The tables and views that `read` leaves out: SCHEMA.TABLE, or TABLE in public, without SQL quotes.',
+    )
+    .optional(),
   write: roleList('The roles that may also change their rows, and create tables in `public`.'),
 });
 

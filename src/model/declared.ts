@@ -25,6 +25,8 @@ export const databaseSpec = object({
   extensions: texts,
   /** The roles that may read all tables. */
   read: texts,
+  /** The tables that they may not read, as `SCHEMA.TABLE`, or `TABLE` in `public`. */
+  readExcept: optional(texts),
   /** The roles that may also change their rows. */
   write: texts,
 });

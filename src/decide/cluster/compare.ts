@@ -46,6 +46,8 @@ export function compareSpecs(
     if (before !== null && status !== null && isNew)
       requireRelease(status.agents, 'memory-and-logs', `\`${key}\``);
   }
+  if (before !== null && status !== null && hasReadExcept(after) && !hasReadExcept(before))
+    requireRelease(status.agents, 'read-except', '`read_except`');
   const changes = diffSpecs(
     before === null ? null : alignRoles(before, after, primaries),
     after,
@@ -61,6 +63,9 @@ export function compareSpecs(
   for (const group of groups) refuseUnheardCoordinator(group, changes);
   return changes;
 }
+
+const hasReadExcept = ({ groups }: ClusterSpec): boolean =>
+  Object.values(groups).some(({ databases }) => databases?.some(({ readExcept }) => readExcept));
 
 const NAME_A_ZONE =
   'write the name of a zone, such as Europe/London, America/Chicago or Asia/Shanghai';

@@ -27,6 +27,16 @@ export interface AccessFacts {
   defaults: { kind: ObjectKind; creator: string }[];
 }
 
+/** What `read` leaves out, besides the tables of extensions and undos. */
+export interface Closed {
+  /** With quoted names. `isOpen`: its owner has given the role a privilege on it. */
+  tables: { name: string; isExcepted: boolean; isOpen: boolean }[];
+  /** A table with row security that is partitioned or has children, and so may get more. */
+  parent: string | null;
+  /** The names in `read_except` that no table has. */
+  unknown: string[];
+}
+
 export interface Contents {
   extensions: string[];
   /** The roles with the privilege CREATE on the schema `public`; null if there is no such schema. */
@@ -34,6 +44,8 @@ export interface Contents {
   /** A function or operator in `public` that no superuser owns. */
   foreignCode: string | null;
   access: Partial<Record<Access, AccessFacts>>;
+  /** Present if the database has `read`. */
+  closed?: Closed;
 }
 
 export interface DatabaseFacts {
@@ -115,6 +127,36 @@ where ${hasGivenName('c')} and ${isPrivate('c')} and relpersistence <> 't' and e
   select from aclexplode(relacl) join pg_roles r on r.oid = grantee where rolname::text = $1 and grantor = relowner)
 order by name`;
 
+/**
+ * A query is checked only against the privileges and policies of the table that it names. So the rows
+ * of a table are also read through its ancestors and descendants. $2 is `read_except`.
+ */
+const CLOSED = `
+with recursive tables as (
+  select c.oid, nspname, relname, relkind, relacl, relowner, relrowsecurity, format('%I.%I', nspname, relname) as name
+  from pg_class c join pg_namespace n on n.oid = relnamespace
+  where relkind in ('r', 'p', 'v', 'm', 'f') and relpersistence <> 't' and nspname !~ '^(pg_|pgorbit$)'
+), named as (
+  select oid, given from unnest($2::text[]) given left join tables
+    on given = nspname || '.' || relname or (nspname = 'public' and given = relname::text)
+), below as (
+  select oid from named union select inhrelid from pg_inherits join below on oid = inhparent
+), excepted as (
+  select oid from below union select inhparent from pg_inherits join excepted on oid = inhrelid
+), secured as (
+  select oid from tables where relrowsecurity
+  union select inhrelid from pg_inherits join secured on oid = inhparent
+), closed as (
+  select name, e.oid is not null as "isExcepted", exists (select from aclexplode(relacl)
+    join pg_roles r on r.oid = grantee where rolname::text = $1 and grantor = relowner) as "isOpen"
+  from tables t left join excepted e on e.oid = t.oid left join secured s on s.oid = t.oid
+  where e.oid is not null or (s.oid is not null and not relrowsecurity)
+)
+select (select coalesce(json_agg(closed order by name), '[]') from closed) as tables,
+  (select min(name) from tables where relrowsecurity
+    and (relkind = 'p' or oid in (select inhparent from pg_inherits))) as parent,
+  array(select given from named where oid is null) as unknown`;
+
 const DEFAULTS = `
 select kind, creator from (
   select case defaclobjtype when 'n' then 'schema' when 'r' then 'table' when 'S' then 'sequence' end,
@@ -160,6 +202,10 @@ async function readContents(sql: Sql, spec: DatabaseSpec): Promise<Contents> {
       exposed: await sql.query(EXPOSED, values.slice(0, 1), PATIENT),
       defaults: await sql.query(DEFAULTS, values, PATIENT),
     };
+  }
+  if (spec.read.length > 0) {
+    const values = [accessRole('read', spec.name), spec.readExcept ?? []];
+    contents.closed = (await sql.query<Closed>(CLOSED, values, PATIENT))[0]!;
   }
   return contents;
 }

@@ -4,7 +4,15 @@ import { AGENT_ROLE } from '../../wire/own-settings.ts';
 import { quoteIdent } from '../quote.ts';
 import { type Access, ACCESSES, accessRole, OBJECT_KINDS, PRIVILEGES } from './access.ts';
 import type { AccessFacts, Contents, DatabaseFacts } from './facts.ts';
-import { type Findings, named, obstacle, type ServerInput, shared, type Step } from './step.ts';
+import {
+  type Finding,
+  type Findings,
+  named,
+  obstacle,
+  type ServerInput,
+  shared,
+  type Step,
+} from './step.ts';
 
 /** The first version in which a membership can be inherited by a role with NOINHERIT. */
 const INHERIT_OPTION = 16;
@@ -144,10 +152,11 @@ function* planGrants(subject: Subject, access: Access): Findings {
       sql: `REVOKE ALL ON TABLE ${table.name} FROM ${role} CASCADE`,
       drift: drift(isOld, `opens ${table.name}, the private table of an undo, to \`${access}\``),
     };
+  const limits = access === 'read' ? yield* planClosed(subject) : NO_LIMITS;
   const creators = [...new Set([owner, ...spec.write])].filter((one) => one !== AGENT_ROLE);
   for (const kind of OBJECT_KINDS) {
     const grant = `GRANT ${PRIVILEGES[access][kind].join(', ')} ON ${kind.toUpperCase()}`;
-    for (const creator of creators)
+    for (const creator of kind === 'table' && !limits.coversFuture ? [] : creators)
       if (!defaults.some((one) => one.kind === kind && one.creator === creator))
         yield inside(
           `ALTER DEFAULT PRIVILEGES FOR ROLE ${quoteIdent(creator)} ${grant}S`,
@@ -156,14 +165,80 @@ function* planGrants(subject: Subject, access: Access): Findings {
             creator === owner ? before?.owner === spec.owner : before?.write.includes(creator),
           ),
         );
-    const names = lacking.flatMap((one) => (one.kind === kind ? one.name : []));
-    for (let at = 0; at < names.length; at += OBJECTS_PER_GRANT)
-      yield inside(
-        `${grant} ${names.slice(at, at + OBJECTS_PER_GRANT).join(', ')}`,
-        lacks(`${kind} ${names[0]}${names.length > 1 ? ` and ${names.length - 1} more` : ''}`),
-      );
+    const names = lacking.flatMap((one) =>
+      one.kind === kind && (kind !== 'table' || limits.covers(one.name)) ? one.name : [],
+    );
+    for (const some of inBatches(names))
+      yield inside(`${grant} ${some}`, lacks(`${kind} ${inShort(names)}`));
   }
 }
+
+/** Which tables get a grant, and whether future ones do. */
+interface Limits {
+  covers: (table: string) => boolean;
+  coversFuture: boolean;
+}
+const NO_LIMITS: Limits = { covers: () => true, coversFuture: true };
+
+/** Takes from `read` the tables that it leaves out. Default privileges can't make such exceptions. */
+function* planClosed({
+  spec,
+  before,
+  contents,
+  visible,
+  drift,
+}: Subject): Generator<Finding, Limits, void> {
+  const { name: database, readExcept = [] } = spec;
+  const role = quoteIdent(accessRole('read', database));
+  const { tables = [], parent = null } = contents.closed ?? {};
+  const isOld = before !== undefined && before.read.length > 0;
+  const wasExcepted = isOld && readExcept.every((name) => before.readExcept?.includes(name));
+  const coversFuture = parent === null && readExcept.length === 0;
+  for (const { kind, creator } of contents.access.read?.defaults ?? [])
+    if (kind === 'table' && !coversFuture)
+      yield {
+        database,
+        sql: `ALTER DEFAULT PRIVILEGES FOR ROLE ${quoteIdent(creator)} REVOKE ALL ON TABLES FROM ${role}`,
+        drift:
+          parent === null
+            ? drift(wasExcepted, 'opens all new tables to `read` at once, despite `read_except`')
+            : drift(
+                isOld,
+                `opens all new tables to \`read\` at once, also partitions or children of ${parent}, which has row security`,
+              ),
+      };
+  for (const isExcepted of [true, false]) {
+    const names = tables.flatMap((one) =>
+      one.isOpen && one.isExcepted === isExcepted ? one.name : [],
+    );
+    const despite = isExcepted ? '`read_except`' : 'the row security of a parent table';
+    for (const some of inBatches(names))
+      yield {
+        database,
+        sql: `REVOKE ALL ON TABLE ${some} FROM ${role} CASCADE`,
+        drift: drift(
+          isExcepted ? wasExcepted : isOld,
+          `opens ${inShort(names)} to \`read\`, despite ${despite}`,
+        ),
+      };
+  }
+  // The table that is meant may be misspelt or renamed. A datanode need not have every table.
+  const unknown = named(visible.databases, database)?.contents?.closed?.unknown ?? [];
+  for (const name of unknown)
+    yield {
+      warning: `database ${quoteIdent(database)} has no table ${JSON.stringify(name)}: \`read\` gets no further tables until you create it or correct \`read_except\`, and run \`pgorbit up\``,
+    };
+  const closed = new Set(tables.map(({ name }) => name));
+  return { covers: (table) => unknown.length === 0 && !closed.has(table), coversFuture };
+}
+
+function* inBatches(names: readonly string[]): Generator<string> {
+  for (let at = 0; at < names.length; at += OBJECTS_PER_GRANT)
+    yield names.slice(at, at + OBJECTS_PER_GRANT).join(', ');
+}
+
+const inShort = (names: readonly string[]): string =>
+  `${names[0]}${names.length > 1 ? ` and ${names.length - 1} more` : ''}`;
 
 /** The owner counts as a writer, so that it can use the tables that the writers create. */
 function membersOf(spec: DatabaseSpec | undefined, access: Access): Set<string> {

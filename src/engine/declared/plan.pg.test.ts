@@ -95,6 +95,65 @@ describe.each(installedVersions())('PostgreSQL %i', (version) => {
     }
   });
 
+  /** The tables in `public` and `Hr` on which the role has SELECT. */
+  async function readable(database: string, role: string): Promise<string> {
+    const rows = await run(
+      database,
+      `select relname from pg_class where relnamespace::regnamespace::text in ('public', '"Hr"')
+        and has_table_privilege('${role}', oid, 'select') order by 1`,
+    );
+    return (rows as { relname: string }[]).map(({ relname }) => relname).join(' ');
+  }
+
+  it('closes the partitions and children of a table with row security, also future ones', async () => {
+    const declared = declare({ name: 'rls', owner: 'keeper', read: ['viewer'] });
+    await apply(declared);
+    await run(
+      'rls',
+      `create table p (i int) partition by list (i);
+      create table p1 partition of p for values in (1) partition by list (i);
+      create table p11 partition of p1 default;
+      create table base (); create table child () inherits (base); create table own () inherits (base);
+      create table q (i int) partition by list (i); create table q1 partition of q default;
+      alter table p enable row level security; alter table base enable row level security;
+      alter table own enable row level security;
+      create policy one on p using (i = 1)`,
+      'keeper',
+    );
+    expect((await apply(declared, declared)).join()).toContain('opens public.child and 2 more');
+    await run(
+      'rls',
+      'create table p2 partition of p default; insert into p values (1), (2); create table later ()',
+      'keeper',
+    );
+    expect(await readable('rls', 'viewer')).toBe('base own p q q1');
+    expect(await run('rls', 'table p', 'viewer')).toEqual([{ i: 1 }]);
+    await apply(declared, declared);
+    expect(await readable('rls', 'viewer')).toBe('base later own p q q1');
+  });
+
+  it('leaves out the tables of `read_except`, also if they are created again or renamed', async () => {
+    const spec = { name: 'firm', owner: 'chief', read: ['analyst'], write: ['staff'] };
+    const all = declare(spec);
+    const some = declare({ ...spec, readExcept: ['keys', `Hr.O'x "y"`, 'p1'] });
+    const change = (text: string): Promise<unknown> => run('firm', text, 'chief');
+    await apply(all);
+    await change(`create table keys (); create schema "Hr" create table "O'x ""y""" ();
+      create table p (i int) partition by list (i); create table p2 partition of p default;
+      create table p1 partition of p for values in (1) partition by list (i);
+      create table p11 partition of p1 default`);
+    expect(await apply(some, all)).toEqual([]);
+    await change('drop table keys; create table keys (); alter table keys rename to moved');
+    expect((await plan(some, some)).warnings.join()).toContain('has no table "keys"');
+    await apply(some, some);
+    expect(await readable('firm', 'analyst')).toBe('p2');
+    const everything = `O'x "y" moved p p1 p11 p2`;
+    expect(await readable('firm', 'staff')).toBe(everything);
+    await apply(all, some);
+    await change('create table z ()');
+    expect(await readable('firm', 'analyst')).toBe(`${everything} z`);
+  });
+
   it('sets and resets only the declared settings', async () => {
     await run('postgres', "create role tuned; alter role tuned set work_mem = '5MB'");
     const tuned = (settings: Record<string, string>): Declared => ({

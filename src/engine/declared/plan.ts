@@ -9,7 +9,7 @@ import { planDatabase } from './plan-databases.ts';
 import { type PasswordPlan, planPassword, planRole } from './plan-roles.ts';
 import { named, type ServerInput, type Step } from './step.ts';
 
-export interface PlanInput extends Omit<ServerInput, 'facts' | 'isSharded'> {
+export interface PlanInput extends Omit<ServerInput, 'facts' | 'visible' | 'isSharded'> {
   /** The group itself, and then its datanodes. */
   nodes: { group: string; facts: Facts }[];
   stored: readonly RolePasswords[];
@@ -25,7 +25,7 @@ export interface Plan {
 }
 
 export function planDeclared({ nodes, stored, ...rest }: PlanInput): Plan {
-  const common = { ...rest, isSharded: nodes.length > 1 };
+  const common = { ...rest, visible: nodes[0]!.facts, isSharded: nodes.length > 1 };
   const { roles, databases } = common.declared;
   const first = { ...common, facts: nodes[0]!.facts };
   const passwords = roles.map((spec) =>

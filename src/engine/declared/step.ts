@@ -21,6 +21,8 @@ export interface ServerInput {
   declared: Declared;
   applied: AppliedDeclarations;
   facts: Facts;
+  /** Those of the server whose catalogs clients see: the gtm, or else the same one. */
+  visible: Facts;
   /** The names of two of pgorbit's accounts. */
   superuser: string;
   monitor: string;
