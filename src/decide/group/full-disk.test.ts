@@ -29,6 +29,14 @@ describe('a full primary', () => {
     expect(scene.decide(100).operation).toMatchObject({ to: 'n3', step: 'stop' });
   });
 
+  it('gets a moment after room is made elsewhere, also from a new leading agent', () => {
+    const scene = local('async');
+    for (const name of ['n1', 'n2', 'n3']) scene.report(name, FULL);
+    scene.wait(2_900);
+    expect(scene.report('n2', ROOMY).wait(2_900)).toMatchObject(UNCHANGED);
+    expect(scene.decide(100).operation).toMatchObject({ to: 'n2' });
+  });
+
   it.each<[string, (scene: Scene) => unknown]>([
     ['failover is manual', (scene) => (scene.spec.failover = 'manual')],
     ['the cluster is paused', (scene) => (scene.record!.pausedSince = 'noon')],

@@ -109,9 +109,10 @@ export function primaryFull(context: Context): boolean {
   if (traitsOf(context.spec).onVolume || askedMembers(context).length < 2) return false;
   if (operation !== null && 'to' in operation) return false;
   const delay = (fullPrimary?.tried ? RETRY_MS : FULL_MS) + context.spec.electionDelayMs;
+  const next = automaticSuccessorOf(context, primary);
+  const roomFor = context.heldFor('room-elsewhere', 'name' in next);
   if (context.heldFor(`full:${term}`, true) < delay) return false;
   if (report.ready && restore !== undefined) return false;
-  const next = automaticSuccessorOf(context, primary);
   if ('why' in next) {
     if (context.recall('full-withheld') === undefined)
       context.tell({
@@ -124,10 +125,8 @@ export function primaryFull(context: Context): boolean {
     return false;
   }
   // If a person frees space on all machines, the primary's turn may come in a moment.
-  if (context.recall('full-withheld') !== undefined) {
-    context.keep('full-withheld');
-    if (context.heldFor('room-elsewhere', true) < FULL_MS) return false;
-  }
+  context.keep('full-withheld');
+  if (roomFor < FULL_MS) return false;
   finish(context, false, `canceled because the disk of the primary ${primary} is full`);
   const id = `full-${primary}-${term}-${context.member(primary).restarts}`;
   context.change({
