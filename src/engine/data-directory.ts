@@ -308,7 +308,7 @@ const reserve = task(
     reserveTimelines(dataDir, present, wanted),
 );
 
-const forget = task('forget-reserved', ({ dataDir }: Place) => syncReservations(dataDir));
+const forget = task('sync-reservations', ({ dataDir }: Place) => syncReservations(dataDir));
 
 const left = task(
   'left-wal',
