@@ -6,13 +6,15 @@ import type { Cluster } from '../../common/client/cluster.ts';
 import type { Control, Deadline } from '../../common/control.ts';
 import { EventReader } from './events.ts';
 import { heldBack } from '../../decide/cluster/maintenance.ts';
-import { complaints, missing } from '../../decide/cluster/health.ts';
+import { complaints, lastingError, missing } from '../../decide/cluster/health.ts';
 import type { OrbitEvent } from '../../system/event.ts';
 
 /** How often the status is polled. An agent answers within a few milliseconds. */
 const POLL_MS = 200;
 /** How long a cluster that only a person can heal gets to turn out healthy after all. */
 const HELD_BACK_MS = 10_000;
+/** An error whose cause has just been removed is reported until the agent's next attempt. */
+const LASTING_MS = 20_000;
 
 /**
  * Waits until every member of `spec` is healthy, all other members are gone, and the agents of this
@@ -40,14 +42,15 @@ export function waitHealthy(
 
 type MissingIn = (status: StatusDocument) => string[] | Promise<string[]>;
 
-/** Ends a wait with an error if a pause or a stopped member would make it last until its limit. */
+/** Ends a wait with an error if a pause, a stopped member or a lasting error makes it hopeless. */
 export function unlessHeldBack(missingIn: MissingIn): MissingIn {
   let since: number | null = null;
   return async (status) => {
     const waiting = await missingIn(status);
-    const error = waiting.length === 0 ? null : heldBack(status);
+    const error = waiting.length === 0 ? null : (heldBack(status) ?? lastingError(status));
+    const graceMs = heldBack(status) === null ? LASTING_MS : HELD_BACK_MS;
     since = error === null ? null : (since ?? performance.now());
-    if (since !== null && performance.now() - since >= HELD_BACK_MS) throw error;
+    if (since !== null && performance.now() - since >= graceMs) throw error;
     return waiting;
   };
 }

@@ -2,6 +2,7 @@
 import { onlyFollows } from '../adoption/view.ts';
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec, Role } from '../../model/spec.ts';
+import { PgorbitError } from '../../system/errors.ts';
 import { PAGE_DAMAGED } from '../group/damage.ts';
 import { healthOf, type Reason } from '../../model/health.ts';
 import { clusterReasons, groupReasons, memberLeaving, memberProblems } from '../health/reasons.ts';
@@ -91,6 +92,22 @@ export function complaints(status: StatusDocument): string[] {
           ],
     ),
   );
+}
+
+const LASTING: ReadonlySet<string> = new Set(['port-in-use', 'permission', 'engine-missing']);
+
+/** The first error of a member or a router that only a person can end, or null. */
+export function lastingError({ groups }: StatusDocument): PgorbitError | null {
+  const failing = groups.flatMap(({ members, routers }) => [
+    ...members.filter((member) => !isUp(member)),
+    ...routers,
+  ]);
+  for (const { name = 'the router', host, error } of failing)
+    if (error !== null && LASTING.has(error.code))
+      return new PgorbitError(error.code, `${name} on ${host} can't start: ${error.message}`, {
+        hint: `${error.hint ?? 'remove the cause'}; the agent keeps trying, and \`pgorbit up\` waits for it`,
+      });
+  return null;
 }
 
 /** Members with settings that take effect at their next restart. */
