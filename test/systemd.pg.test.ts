@@ -11,6 +11,7 @@ import type { Unit } from '../src/control/machine/service.ts';
 import { readControlFile } from '../src/engine/control.ts';
 import { ownCgroup, unifiedMount } from '../src/system/cgroup.ts';
 import { agentDir } from '../src/system/home.ts';
+import { ROOT } from './support/built.ts';
 import { TestCluster } from './support/cluster.ts';
 import { mustRun, runProgram, type Running, startProgram } from './support/program.ts';
 
@@ -31,6 +32,8 @@ describe.skipIf(!possible)(
     let cgroup: string;
     let env: NodeJS.ProcessEnv;
     const systemctl = (...args: string[]) => mustRun('systemctl', ['--user', ...args], { env });
+    const pgorbit = (...args: string[]) =>
+      mustRun(join(ROOT, 'bin/pgorbit'), args, { env: { ...env, PGORBIT_HOME: cluster.home } });
     const agent = () => runningAgent(agentDir(cluster.home, 'test', 'h1'));
     const data = () => join(cluster.folder, 'own disk', 'data');
 
@@ -76,6 +79,7 @@ groups:
   main:
     storage: local
     commit: async
+    router: { rw: ${firstPort + 21} }
     archive: { to: ${folder}/backups }
     members:
       n1: { host: h1, role: primary, port: ${firstPort + 20}, path: ${folder}/own disk }
@@ -125,6 +129,17 @@ groups:
       expect(await cluster.pids()).toEqual(before);
     });
 
+    test('the router has moved into the unit', async () => {
+      const { pid } = (await cluster.status()).groups[0]!.routers[0]!;
+      expect(ownCgroup(readFileSync(`/proc/${pid}/cgroup`, 'utf8'))).toContain(`/${UNIT}`);
+    });
+
+    test('`up` starts the agent in its unit after `down`', async () => {
+      await pgorbit('down');
+      await pgorbit('up');
+      await unitHasTakenOver();
+    });
+
     test("a shutdown stops PostgreSQL cleanly, and it starts again below the unit's cgroup", async () => {
       await cluster.must('sql', '-c', 'create unlogged table kept as select 1 as i');
       await systemctl('exit');
@@ -139,6 +154,12 @@ groups:
       );
       const { n1 } = await cluster.pids();
       expect(ownCgroup(readFileSync(`/proc/${n1}/cgroup`, 'utf8'))).toContain(`/${UNIT}/pgorbit/`);
+    });
+
+    test('`destroy` removes the unit', async () => {
+      await pgorbit('destroy', '--yes');
+      expect(await readdir(join(cluster.folder, 'units'))).toEqual([]);
+      expect((await systemctl('list-units', '--all')).stdout).not.toContain(UNIT);
       await systemctl('exit');
       await manager!.ended;
     });

@@ -144,6 +144,7 @@ export class Agent {
   #routes: ReadonlyMap<string, Route> = new Map();
   readonly #began = performance.now();
   #caughtUp = false;
+  #stopping = false;
   #server: RpcServer | null = null;
   #unwatch: () => void = () => undefined;
 
@@ -176,8 +177,10 @@ export class Agent {
         file: join(dir, 'events.jsonl'),
         host: config.host,
         onError,
-        onEvent: ({ level, kind, group, member, message }) =>
-          log[level === 'warning' ? 'warn' : level]({ kind, group, member }, message),
+        onEvent: ({ level, kind, group, member, message }) => {
+          log[level === 'warning' ? 'warn' : level]({ kind, group, member }, message);
+          options.journal?.({ level, kind, message });
+        },
       }),
       life: new Lifecycle(onError),
     });
@@ -304,6 +307,8 @@ export class Agent {
       decide: decideGroup,
       machines: () => machinesOf(view, store.members()),
       avoid: (host) => stepAside(this, host),
+      voters: () => this.voters(),
+      onStopping: () => this.#bulletin.due.ring(),
       onReports: () => this.primaries.look(),
       isHeld: (group) => view.obstacle(group) !== null,
       tell,
@@ -342,6 +347,7 @@ export class Agent {
         ...reportsOf(this.services),
         ...this.#addresses.report(),
         ...(this.recovery.recovering && { recovering: true }),
+        ...(this.#stopping && { stopping: true }),
       }),
       leases: () => this.members.leases.areNeeded || this.monitor.claims,
       send: (id, request) => this.#report(id, request),
@@ -537,6 +543,14 @@ export class Agent {
     return this.#caughtUp && this.#reporter.acknowledgedMsAgo() < BULLETIN_EVERY_MS
       ? replaceOutdated(this.members.loggers(), this.services, this.#bulletin.newest)
       : null;
+  }
+
+  /** See process/hand-over.ts. */
+  announceStop(): void {
+    const message = `host ${this.config.host} is stopping, and hands its work over first`;
+    this.tell({ level: 'info', kind: 'host-stopping', message });
+    this.#stopping = true;
+    this.#reporter.soon();
   }
 
   /** Stops the agent. Its members keep running unless `halt` is true. */

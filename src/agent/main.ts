@@ -2,12 +2,13 @@
  * The agent's program: `main.js --home DIR --cluster NAME --host NAME [--replace | --take-over]`.
  * With either option it replaces a running agent. `--replace` is for systemd units, and tells
  * `pgorbit up` that the agent is restarted when it exits. The agent exits on SIGTERM and SIGINT; its
- * members keep running. On SIGUSR2 it shuts them down first. An agent that runs in the background,
- * and not in a unit, has a keeper.
+ * members keep running. On SIGUSR2 it hands over and shuts them down first. An agent that runs in
+ * the background, and not in a unit, has a keeper.
  */
 import { parseArgs } from 'node:util';
 import { runAgent } from './process/run.ts';
-import { PgorbitError } from '../system/errors.ts';
+import { openJournal } from './process/unit.ts';
+import { PgorbitError, toReport } from '../system/errors.ts';
 import { createLog } from '../system/log.ts';
 import { leadsSession } from '../system/proc.ts';
 import { guardSearchPaths } from '../system/paths/search-path.ts';
@@ -26,6 +27,7 @@ const { values } = parseArgs({
   },
 });
 const log = createLog({ fields: { host: values.host }, background: true });
+const journal = openJournal();
 
 try {
   const { home, cluster, host } = values;
@@ -33,11 +35,12 @@ try {
   if (home === undefined || cluster === undefined || host === undefined)
     throw new PgorbitError('usage', 'an agent needs --home, --cluster and --host');
   const kept = values.replace !== true && leadsSession(process.pid);
-  process.exitCode = await runAgent({ home, cluster, host, replace, kept, log });
+  process.exitCode = await runAgent({ home, cluster, host, replace, kept, log, journal });
 } catch (error) {
   log.error(
     { err: error, ...(error instanceof PgorbitError ? { hint: error.hint } : {}) },
     'the agent could not start',
   );
+  journal?.({ level: 'error', kind: 'agent-failed', message: toReport(error).message });
   process.exit(1);
 }

@@ -29,6 +29,8 @@ export const REPORT = format({
     reports: list(memberReport),
     /** The agent is getting its Raft state back. */
     recovering: optional(boolean),
+    /** The agent is about to shut its host's servers down. */
+    stopping: optional(boolean),
     archives: optional(list(archiveReport)),
     claims: optional(checkClaims),
     monitor: optional(monitorReport),

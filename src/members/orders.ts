@@ -95,6 +95,8 @@ export interface Orders {
   leaves?: true;
   /** Present during a switchover: the member that takes over. */
   successor?: string;
+  /** Present during a switchover that also waits for idle transactions. */
+  awaitsTransactions?: true;
   /** Present while the whole cluster is stopped. */
   isClusterStopped?: true;
   /** Present while the group is paused. */

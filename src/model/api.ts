@@ -83,6 +83,8 @@ const agentStatus = object({
   voter: boolean,
   /** The agent gets its state back from the others, or waits for them before it votes. */
   recovering: flag,
+  /** The agent is handing its work over, and will then shut its host's servers down. */
+  stopping: flag,
   /** The release of pgorbit that the agent runs, or ran when it last reported; null if not known. */
   release: described(textOrNull, 'of pgorbit; null if it is not known'),
   /** The address of the host's metrics; absent without `monitoring`. */

@@ -331,6 +331,8 @@ const operation = variants({
     step: oneOf('checkpoint', 'stop', 'promote'),
     /** Whether to proceed even if logical slots have not been copied to the new primary yet. */
     losesSlots: optional(boolean),
+    /** Whether idle transactions get as much time to end as running statements. */
+    awaitsTransactions: flag,
   },
   promote: { ...identity, to: text, acceptLoss: boolean },
   restart: {

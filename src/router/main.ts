@@ -2,7 +2,7 @@
  * The router's main program, the supervisor of its workers: `node main.js CONFIG.json`. The file
  * contains a SupervisorFile. Only the agent's account may access it, because it holds secrets and a
  * command to run. SIGHUP reloads the configuration; SIGUSR2 also replaces the workers, even if
- * nothing has changed.
+ * nothing has changed. SIGTERM ends all sessions at once, and SIGINT after their transactions.
  */
 import { dirname } from 'node:path';
 import { readFileSync } from '../system/paths/fs.ts';
@@ -48,14 +48,16 @@ async function run(file: string | undefined): Promise<void> {
   // Log a failed reload in the format of a failed start, so that the agent finds the reason.
   const report = (error: unknown): void =>
     void answer(fatalLine(new Date().toISOString(), toReport(error)));
-  const stop = async (): Promise<void> => {
-    await supervisor.stop();
-    await lock.release();
+  let released: Promise<void> | undefined;
+  const stop = async (drain: boolean): Promise<void> => {
+    await supervisor.stop(drain);
+    await (released ??= lock.release());
     process.exit();
   };
   process.on('SIGHUP', () => void load(false).catch(report));
   process.on('SIGUSR2', () => void load(true).catch(report));
-  for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => void stop().catch(endWith));
+  for (const signal of ['SIGTERM', 'SIGINT'])
+    process.on(signal, () => void stop(signal === 'SIGINT').catch(endWith));
   const predecessor = process.env[PREDECESSOR];
   if (predecessor !== undefined)
     await supervisor.takePortsFrom(JSON.parse(predecessor) as ProcessId);

@@ -157,12 +157,12 @@ export class Supervisor {
     });
   }
 
-  /** Closes the ports, and ends all sessions at once. */
-  async stop(): Promise<void> {
+  /** Closes the ports, and ends all sessions: at once, or with `drain` after their transactions. */
+  async stop(drain = false): Promise<void> {
     const stopped = this.#life.stop();
     for (const { loans } of this.#workers) loans.clear();
     this.#closePorts(() => true);
-    await Promise.all([...this.#workers].map((worker) => end(worker, 0)));
+    await Promise.all([...this.#workers].map((worker) => end(worker, drain ? DRAIN_MS : 0)));
     await stopped;
   }
 

@@ -4,7 +4,15 @@
  * of the kernel.
  */
 import { dirname, join } from 'node:path';
-import { access, constants, mkdir, readFileSync, rmdir, writeFile } from './paths/fs.ts';
+import {
+  access,
+  constants,
+  mkdir,
+  readFileSync,
+  rmdir,
+  writeFile,
+  writeFileSync,
+} from './paths/fs.ts';
 import { PgorbitError, errnoOf } from './errors.ts';
 import { sleep } from './lifecycle.ts';
 import { sendSignal } from './proc.ts';
@@ -26,6 +34,7 @@ export interface Cgroup {
 }
 
 const TOP = 'pgorbit';
+const UNIT = /\/pgorbit-[^/]+\.service$/;
 export const KILL_WITHIN_MS = 15_000;
 
 export const notKilled = (pids: number[], where: string): PgorbitError =>
@@ -78,7 +87,7 @@ export function ownCgroup(selfCgroup: string): string {
 export function topCgroups(own: string, isRoot: boolean): string[] {
   const [below, top] = [join(own, TOP), `/${TOP}`];
   if (!isRoot) return [below];
-  return /\/pgorbit-[^/]+\.service$/.test(own) ? [below, top] : [top];
+  return UNIT.test(own) ? [below, top] : [top];
 }
 
 function topFolders(): string[] {
@@ -86,6 +95,26 @@ function topFolders(): string[] {
   if (mount === null) return [];
   const own = ownCgroup(readFileSync('/proc/self/cgroup', 'utf8'));
   return topCgroups(own, process.getuid?.() === 0).map((top) => join(mount, top));
+}
+
+const cgroupOf = (pid: number): string => ownCgroup(readOrGone(`/proc/${pid}/cgroup`) ?? '');
+
+/** Whether this process runs in the systemd unit of an agent. */
+export const isInUnit = (): boolean => UNIT.test(cgroupOf(process.pid));
+
+/** Whether the process is in a cgroup from openCgroup(), by which it is found and fenced. */
+export const isServerCgroup = (pid: number): boolean => cgroupOf(pid).includes(`/${TOP}/`);
+
+/** Does nothing if the process has exited, or this user may not take it out of its cgroup. */
+export function moveToOwnCgroup(pid: number): void {
+  const mount = unifiedMount(readOrGone('/proc/mounts') ?? '');
+  const own = cgroupOf(process.pid);
+  try {
+    if (mount !== null && cgroupOf(pid) !== own)
+      writeFileSync(join(mount, own, 'cgroup.procs'), String(pid), { flag: 'r+' });
+  } catch (error) {
+    if (errnoOf(error) !== 'ESRCH' && !IMPOSSIBLE.has(errnoOf(error) ?? '')) throw error;
+  }
 }
 
 function checkName(name: string): void {
@@ -143,7 +172,7 @@ function readOrGone(file: string): string | null {
   try {
     return readFileSync(file, 'utf8');
   } catch (error) {
-    if (errnoOf(error) === 'ENOENT' || errnoOf(error) === 'ENODEV') return null;
+    if (['ENOENT', 'ENODEV', 'ESRCH'].includes(errnoOf(error) ?? '')) return null;
     throw error;
   }
 }

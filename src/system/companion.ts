@@ -16,6 +16,7 @@ import type { OsUser } from './os-user.ts';
 import { identify, isAlive, sendSignal, type ProcessId } from './proc.ts';
 import { programFile, runsFrom, type Program } from './programs.ts';
 import { bookVariable } from './addresses.ts';
+import { resetOomScore } from './priority.ts';
 import { until } from './wait.ts';
 import { reserveVariable } from './reserve.ts';
 
@@ -93,6 +94,7 @@ export async function startCompanion(options: CompanionOptions): Promise<Compani
         { cause: error },
       );
     });
+    resetOomScore(started.id.pid);
     await untilReady(started, options, before);
     return started;
   } finally {

@@ -1,4 +1,5 @@
 /** The environment variables of PostgreSQL's programs. */
+import { oomScoreOf } from './priority.ts';
 
 /**
  * Excludes variables of the user that would change the behaviour, such as PG*, the locale, and
@@ -12,6 +13,6 @@ export function cleanEnvironment(): Record<string, string> {
     LC_ALL: 'C',
     ...(process.env['TZ'] === undefined ? {} : { TZ: process.env['TZ'] }),
     PG_OOM_ADJUST_FILE: '/proc/self/oom_score_adj',
-    PG_OOM_ADJUST_VALUE: '0',
+    PG_OOM_ADJUST_VALUE: String(Math.max(0, oomScoreOf(process.pid))),
   };
 }

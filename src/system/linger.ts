@@ -70,5 +70,5 @@ export async function logoutRisk(): Promise<{ found: string; mend: string } | nu
   const facts = await loginFacts();
   const found = facts === null ? null : logoutHarm(facts);
   if (found === null) return null;
-  return { found, mend: `run \`${ENABLE_LINGER}\` and \`pgorbit agent install-service\`` };
+  return { found, mend: `run \`${ENABLE_LINGER}\` and \`pgorbit agent install-service --now\`` };
 }

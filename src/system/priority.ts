@@ -55,7 +55,17 @@ export function putAhead({ pid }: ChildProcess): void {
 export function forkBehind(program: string, args: string[], options: ForkOptions): ChildProcess {
   const child = fork(program, args, { ...options, detached: precedence !== null });
   putBehind(child);
+  if (child.pid !== undefined) resetOomScore(child.pid);
   return child;
+}
+
+/** The adjustment of a process's score for the OOM killer. A negative one protects it: proc(5). */
+export const oomScoreOf = (pid: number): number =>
+  Number(attempt(() => readFileSync(`/proc/${pid}/oom_score_adj`, 'utf8')) ?? 0);
+
+/** Takes away the protection that a child has inherited. Only agents and postmasters keep it. */
+export function resetOomScore(pid: number): void {
+  if (oomScoreOf(pid) < 0) attempt(() => writeFileSync(`/proc/${pid}/oom_score_adj`, '0'));
 }
 
 /**

@@ -53,7 +53,8 @@ function groupOf(
   // Reads leave the replicas early, so that those in progress can end before the replicas stop.
   const isUpgrading =
     restore !== undefined && restore.step !== 'prepare' && purposeOf(restore.source) !== 'restore';
-  const reads = ({ name, joined }: MemberRecord): boolean =>
+  const reads = ({ name, host, joined }: MemberRecord): boolean =>
+    (name === primary || !status?.agents.some((agent) => agent.host === host && agent.stopping)) &&
     wanted?.[name]?.reads !== false &&
     name !== beingRecloned(record) &&
     !isUpgrading &&

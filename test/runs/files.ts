@@ -17,6 +17,7 @@ export const QUICK = [
   'test/hostile-account',
   'test/container',
   'test/giving-up-root',
+  'test/stopping-host',
   'test/console',
   'test/s3',
   'test/prometheus',

@@ -377,6 +377,8 @@ export class HostMembers {
       ...(record.restore &&
         purposeOf(record.restore.source) === 'rollback' && { isRollingBack: true }),
       ...(record.operation?.kind === 'switchover' && { successor: record.operation.to }),
+      ...(record.operation?.kind === 'switchover' &&
+        record.operation.awaitsTransactions && { awaitsTransactions: true }),
       ...(stopped && { isClusterStopped: true }),
       spec: group,
       systemIdentifier: record.systemIdentifier,
@@ -712,6 +714,13 @@ export class HostMembers {
     const changed = await this.#engines.refresh([spec.engine, ...wanted]);
     for (const releases of changed) log.info(releases, 'PostgreSQL was updated');
     if (changed.length > 0) await this.update();
+  }
+
+  /** Waits for the transactions on this host's replicas, from which routers have taken their reads. */
+  async drain(signal: AbortSignal): Promise<void> {
+    await Promise.all(
+      [...this.#running.values()].map(async ({ runner }) => runner.drain?.(signal)),
+    );
   }
 
   /** Stops the runners. With `halt`, it also shuts down the members' processes cleanly. */

@@ -31,6 +31,8 @@ interface Runner {
   useSecrets?(secrets: SecretsDocument): void;
   /** Wakes the runner after an external change that may affect its next step. */
   look(): void;
+  /** Omitted if the member has no clients. */
+  drain?(signal: AbortSignal): Promise<void>;
   halt(): Promise<void>;
   report(): MemberReport;
 }

@@ -59,6 +59,10 @@ export interface DeciderOptions {
   running?: () => DecisionInput['running'];
   /** Called while the agent of this host should not lead, because its disk hangs. */
   avoid?: (host: string) => void;
+  /** The hosts whose agents vote. Without it, no primary leaves a stopping host. */
+  voters?: () => readonly string[];
+  /** Called when a host has announced that it is stopping. */
+  onStopping?: () => void;
   /** Called after the reports of a host have been taken. */
   onReports?: () => void;
   tell: (event: EventDraft) => void;
@@ -80,6 +84,7 @@ export interface Heard {
   names?: ReportRequest['names'];
   monitor?: ReportRequest['monitor'];
   recovering?: boolean;
+  stopping?: boolean;
 }
 
 /**
@@ -191,9 +196,11 @@ export class Decider {
       names: request.names,
       monitor: request.monitor,
       ...(request.recovering === true && { recovering: true }),
+      ...(request.stopping === true && { stopping: true }),
     });
     this.#routers.set(request.host, { reports: request.routers ?? [], at });
-    let news = false;
+    let news = request.stopping === true;
+    if (news && last?.stopping !== true) this.#options.onStopping?.();
     for (const report of request.reports) {
       if (!isFromRecordedHost(this.#options.view.groups.get(report.group)?.record, report))
         continue;
@@ -428,6 +435,15 @@ export class Decider {
     for (const event of decision.events) tell(event);
   }
 
+  #stopping(spec: ClusterSpec, group: GroupSpec): Pick<DecisionInput, 'stopping'> {
+    const stopping = [...this.agents].flatMap(([host, heard]) => (heard.stopping ? host : []));
+    if (stopping.length === 0) return {};
+    const voters = this.#options.voters?.() ?? [];
+    const staying = voters.filter((host) => this.hears(host) && !stopping.includes(host));
+    const losesStorage = stopping.includes(spec.volumes[group.volume ?? '']?.host ?? '');
+    return 2 * staying.length > voters.length && !losesStorage ? { stopping } : {};
+  }
+
   #input(spec: ClusterSpec, group: GroupSpec, record: GroupRecord | null): DecisionInput {
     const addresses: Record<string, string> = {};
     for (const host of Object.values(spec.hosts)) addresses[host.name] = host.address;
@@ -444,6 +460,7 @@ export class Decider {
       usage: this.#options.usage(group.name),
       archive: this.archive(group.name),
       site: this.#options.site(group.name),
+      ...this.#stopping(spec, group),
     };
     const machines = this.#options.machines?.();
     return machines === undefined ? input : withoutLostMachines(input, machines);

@@ -2,6 +2,7 @@
 import type { Notice } from '../../model/agents.ts';
 import type { Identity } from '../../common/identity/ca.ts';
 import type { Predecessor } from './take-over.ts';
+import type { Journal } from './unit.ts';
 import type { OsUser } from '../../system/os-user.ts';
 import type { Log } from '../../system/log.ts';
 import type { AgentConfig } from '../../contract/home.ts';
@@ -26,6 +27,7 @@ export interface AgentOptions {
   /** The agent that this one has just stopped in order to replace it; null if there was none. */
   predecessor: Predecessor | null;
   log: Log;
+  journal?: Journal | undefined;
   /** Called when the agent has to exit: on request, or after a fatal error of the consensus. */
   onShutdown: (ending: Ending) => void;
 }

@@ -19,6 +19,12 @@ import {
 } from '../../common/process/pid-file.ts';
 import { endKeepers, keepAlive } from '../../common/process/keeper.ts';
 import { takeOver } from './take-over.ts';
+import { handOver } from './hand-over.ts';
+import { stoppingHostOf } from './stopping-host.ts';
+import { gatherProcesses, type Journal } from './unit.ts';
+import { removeUnit } from '../../common/process/systemd.ts';
+import { isInUnit } from '../../system/cgroup.ts';
+import { RELEASE } from '../../contract/release.ts';
 import { postgresOsUser } from '../../system/os-user.ts';
 import { adminDir, agentDir, joinedMark, manifestFile } from '../../system/home.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
@@ -54,6 +60,7 @@ export interface RunOptions {
   /** Have a keeper start the agent again if it dies. */
   kept?: boolean;
   log: Log;
+  journal?: Journal | undefined;
 }
 
 /**
@@ -61,7 +68,7 @@ export interface RunOptions {
  * @returns the exit status
  */
 export async function runAgent(options: RunOptions): Promise<number> {
-  const { home, cluster, host, replace, kept, log } = options;
+  const { home, cluster, host, replace, kept, log, journal } = options;
   let end: (ending: Ending) => void = () => undefined;
   const ended = new Promise<Ending>((resolve) => {
     end = resolve;
@@ -90,6 +97,7 @@ export async function runAgent(options: RunOptions): Promise<number> {
   const dismissed = await dismissalOf({ home, cluster, host });
   if (dismissed !== null) {
     log.error({ hint: dismissed.hint }, dismissed.message);
+    journal?.({ level: 'error', kind: dismissed.code, message: dismissed.message });
     return ASKED_TO_END;
   }
   const user = await postgresOsUser();
@@ -122,6 +130,7 @@ export async function runAgent(options: RunOptions): Promise<number> {
     user,
     predecessor,
     log,
+    journal,
     onShutdown: (ending) => (ending.asked ? endOnRequest(ending) : end(ending)),
   });
   for (const signal of ['SIGTERM', 'SIGINT'] as const)
@@ -141,6 +150,9 @@ export async function runAgent(options: RunOptions): Promise<number> {
   await claim.publish({ listens: { address: agentOf(config, host).address, port } });
   log.info({ port, build, predecessor, priority }, 'the agent is up');
   const life = new Lifecycle((error, what) => log.warn({ err: error, what }, 'a task failed'));
+  const started = `pgorbit ${RELEASE} runs host ${host} of cluster ${cluster}, and logs to ${dir}/agent.log`;
+  journal?.({ level: 'info', kind: 'agent-started', message: started });
+  if (isInUnit()) life.run('moving processes into the unit', () => gatherProcesses(dir));
   life.run('restoring the priority', async (signal) => {
     await sleep(HURRY_MS, signal);
     process.off('exit', relax);
@@ -154,6 +166,10 @@ export async function runAgent(options: RunOptions): Promise<number> {
   const ending = await ended;
   log.info({ ...ending }, 'the agent ends');
   await life.stop();
+  if (ending.stopMembers && !ending.asked)
+    await handOver(stoppingHostOf(agent)).catch((err: unknown) =>
+      log.warn({ err }, 'the hand-over has failed'),
+    );
   await agent.stop(ending.stopMembers);
   // The notice is stored last: if the agent is killed before, the next one stops the servers.
   if (ending.notice !== undefined) {
@@ -168,6 +184,9 @@ export async function runAgent(options: RunOptions): Promise<number> {
       log.warn({ err }, 'could not unmount the folder of the topology feed'),
     );
     await rm(feed, { recursive: true, force: true });
+    await removeUnit(options, 'agent').catch((err: unknown) =>
+      log.warn({ err }, 'could not remove the systemd unit'),
+    );
     await removeAgentFolder(dir);
   }
   if (ending.leave && (await exists(joinedMark(home, cluster))))

@@ -36,6 +36,7 @@ export interface StatusInput {
       names?: NamesReport | undefined;
       monitor?: MonitorReport | undefined;
       recovering?: boolean;
+      stopping?: boolean;
     }
   >;
   /** For how long the host's agent has not reported to this one, in ms. Default: for very long. */

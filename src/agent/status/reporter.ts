@@ -35,7 +35,10 @@ export interface ReporterOptions {
   host: string;
   reports: () => MemberReport[];
   /** The reports about this host's archivers and routers, host names, and the agent's recovery. */
-  services?: () => Pick<ReportRequest, 'archives' | 'routers' | 'names' | 'recovering'>;
+  services?: () => Pick<
+    ReportRequest,
+    'archives' | 'routers' | 'names' | 'recovering' | 'stopping'
+  >;
   /** Adds to each report, and learns of the answers of a leading agent. */
   monitor?: Pick<Monitor, 'report' | 'answered'>;
   /** True while a member of this host needs the lease. */

@@ -54,6 +54,7 @@ export function statusOf(input: StatusInput): StatusDocument {
     ...pauseStatus(input),
     agents: input.agents.map((agent) => ({
       ...agentStatus(input, agent),
+      ...(isStopping(input, agent.host) && { stopping: true }),
       ...metricsUrl(input.document?.spec, agent.host),
     })),
     groups,
@@ -61,6 +62,11 @@ export function statusOf(input: StatusInput): StatusDocument {
     volumes: input.volumes,
     endpoints: served.length === 1 ? served[0]!.endpoints : NO_ENDPOINTS,
   };
+}
+
+function isStopping({ heard, now }: StatusInput, host: string): boolean {
+  const last = heard.get(host);
+  return last?.stopping === true && now - last.at <= FRESH_MS;
 }
 
 function agentStatus(input: StatusInput, agent: AgentAddress): AgentStatus {

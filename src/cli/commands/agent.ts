@@ -10,7 +10,7 @@ import { startAgents } from '../start-agents.ts';
 import { warnOfLogout } from '../logout.ts';
 import { readToken } from '../token.ts';
 import { joinCluster } from '../../control/hosts/join.ts';
-import { installServices } from '../../control/machine/service.ts';
+import { enableServices, installServices, ownManager } from '../../control/machine/service.ts';
 
 interface Options {
   home?: string;
@@ -68,6 +68,7 @@ export const define: Define = (command) => {
 const EXCLUDED = {
   container: ['background', 'check', 'host', 'cluster', 'timeout', 'json'],
   check: ['background', 'foreground', 'join'],
+  now: ['print', 'folder'],
 };
 
 function refuseMixed(options: Options): void {
@@ -99,7 +100,7 @@ async function join(context: Context, token: string, foreground: boolean): Promi
   context.progress.done(`${agent.host} on ${agent.address}:${agent.port}`);
   await warnOfLogout(context);
   context.out.text(
-    `This machine is host ${agent.host} of cluster ${cluster} now. \`pgorbit status\` shows the cluster, and \`pgorbit agent install-service\` starts its agent at every boot.\n`,
+    `This machine is host ${agent.host} of cluster ${cluster} now. \`pgorbit status\` shows the cluster, and \`pgorbit agent install-service --now\` starts its agent at every boot.\n`,
   );
   context.out.document({ cluster, ...agent, pid });
 }
@@ -123,22 +124,33 @@ async function run(
 function installService(command: Command): void {
   command
     .description('Have systemd run the agents of this machine: writes a unit for each.')
+    .option('--now', 'also have systemd load, enable and start the units')
     .option('--print', 'print the units, and write nothing')
     .option(
       '--folder <folder>',
       'where units go (default: /etc/systemd/system, or ~/.config/systemd/user without root)',
     )
     .option('--host <name>', 'one host alone');
-  command.example('pgorbit agent install-service --print\nsudo pgorbit agent install-service');
-  command.run<{ print?: boolean; folder?: string; host?: string }>(
+  command.example(
+    'pgorbit agent install-service --print\nsudo pgorbit agent install-service --now',
+  );
+  command.run<{ now?: boolean; print?: boolean; folder?: string; host?: string }>(
     async (context, _operands, options) => {
+      refuseMixed(options);
+      const manager = options.now === true ? await ownManager() : null;
       const agents = await findAgents(context.home, context.wantedCluster, options.host);
       const print = options.print === true;
       const units = await installServices(context, agents, { folder: options.folder, print });
       if (print)
         for (const { name, text } of units)
           context.out.text(`${units.length > 1 ? `# ${name}\n` : ''}${text}`);
-      else {
+      else if (manager !== null) {
+        await enableServices(context, manager, agents);
+        for (const { name } of units)
+          context.out.text(
+            `The agent runs in ${name}. \`journalctl ${manager === '--user' ? '--user ' : ''}-u ${name}\` shows its events.\n`,
+          );
+      } else {
         const root = process.getuid?.() === 0;
         const systemctl = root ? 'systemctl' : 'systemctl --user';
         // Without lingering, a user's units neither start at boot nor survive a logout.

@@ -86,7 +86,7 @@ async function takeOver(context: Context, wanted: string, options: Options): Pro
     status?.groups[0]?.archive != null &&
       `Its backups begin anew: \`pgorbit backup ls\` shows whether it has one, and \`pgorbit backup\` takes one. Those of ${origin} stay until you remove them: \`pgorbit backup ls --repo REPOSITORY --cluster ${origin}\`.`,
     'It has one copy of the data, and commits asynchronously: go on with `pgorbit host add` and `pgorbit add replica`, and then `commit: quorum` in its manifest.',
-    '`pgorbit agent install-service` starts it at every boot. The lost machines know its credentials until `pgorbit rotate credentials`.',
+    '`pgorbit agent install-service --now` starts it at every boot. The lost machines know its credentials until `pgorbit rotate credentials`.',
   ]);
 }
 

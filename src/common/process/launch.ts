@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { mkdir, readFile } from '../../system/paths/fs.ts';
 import { s3VariablesOfAgent } from '../../backup/s3/environment.ts';
-import { isAlive, sendSignal } from '../../system/proc.ts';
+import { identify, isAlive, sendSignal } from '../../system/proc.ts';
 import { AGENT_PROGRAM } from '../../system/programs.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { agentDir } from '../../system/home.ts';
@@ -15,6 +15,7 @@ import { readIdentity } from '../identity/files.ts';
 import { dismissalOf } from './dismissal.ts';
 import { endKeepers } from './keeper.ts';
 import { type AgentProcess, runningAgent } from './pid-file.ts';
+import { findUnit, type LoadedUnit, mayControl, startUnit } from './systemd.ts';
 import { RpcClient } from '../rpc/client.ts';
 import { withFile } from '../../system/durable.ts';
 import { isOlder, RELEASE } from '../../contract/release.ts';
@@ -69,8 +70,8 @@ const KEPT_ENV =
   /^(PATH|HOME|USER|LOGNAME|SHELL|LANG|LANGUAGE|LC_.*|TZ|TMPDIR|LD_LIBRARY_PATH|PGORBIT_(?!JOIN_TOKEN).*)$/;
 
 /**
- * Starts the agent of `host` in a session of its own, and waits until it answers. An agent that
- * runs already is kept. The agent's identity must be in its folder.
+ * Starts the agent of `host` in its systemd unit, or else in a session of its own, and waits until
+ * it answers. An agent that runs already is kept. The agent's identity must be in its folder.
  * @returns the agent's process id
  * @throws `agent-failed` with the end of the agent's log, `no-such-cluster` if the agent has no
  * identity
@@ -97,14 +98,45 @@ export async function launchAgent(options: LaunchOptions): Promise<number> {
     }
     // If an agent runs but does not answer yet, wait. It may be our child, the child of another
     // launch, or an agent that is about to exit.
-    if (agent === null && child === null)
+    if (agent === null && child === null) {
+      const unit = await findUnit(options);
+      // The unit of another installation would start another release.
+      if (unit?.command.includes(` ${AGENT_PROGRAM} `) && mayControl(unit))
+        return launchInUnit(options, unit);
       child = await start(agentCommand(options), agentEnv(process.env), dir);
-    else if (agent === null && child !== null && hasEnded(child))
+    } else if (agent === null && child !== null && hasEnded(child))
       throw await failed(options.host, dir, endOf(child));
     await sleep(POLL_MS);
   }
   if (child !== null && !hasEnded(child)) child.kill('SIGKILL');
   throw await failed(options.host, dir, 'did not answer in time');
+}
+
+/**
+ * Starts the unit, whose agent replaces one that runs outside, and waits until that listens.
+ * @returns the agent's process id
+ * @throws `agent-failed`, and the errors of systemctl
+ */
+export async function launchInUnit(
+  options: LaunchOptions,
+  unit: Pick<LoadedUnit, 'manager' | 'name'>,
+): Promise<number> {
+  const dir = agentDir(options.home, options.cluster, options.host);
+  // The first attempt may meet a main process that is just exiting.
+  for (let attempt = 0; attempt < 2; attempt++) {
+    const main = identify(await startUnit(unit));
+    const isSettled = async (): Promise<boolean> => {
+      const agent = await runningAgent(dir);
+      return main === null || !isAlive(main) || (agent?.pid === main.pid && agent.listens !== null);
+    };
+    if (!(await until(isSettled, options.timeoutMs ?? LAUNCH_MS, POLL_MS))) break;
+    if (main !== null && isAlive(main)) return main.pid;
+    await sleep(POLL_MS);
+  }
+  throw (
+    (await dismissalOf(options)) ??
+    (await failed(options.host, dir, `did not start in ${unit.name}`))
+  );
 }
 
 /**

@@ -42,6 +42,7 @@ import { clusterName } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import { names, readJson, readText, writeJson } from '../../common/client/files.ts';
 import { placeIn, ownFolders } from '../../common/storage.ts';
+import { removeUnit } from '../../common/process/systemd.ts';
 import { removeAgentFolder } from '../../common/process/own-programs.ts';
 
 /** The checkpoint at shutdown can take minutes if there is much data to write. */
@@ -121,6 +122,10 @@ export async function destroyCluster(control: Control, cluster: string): Promise
   await writeJson(destroyMarkFile(home, cluster), { since: new Date().toISOString() });
   progress.step('stop members and agents');
   await stopCluster(control, file, spec, new Deadline(control, DEFAULT_TIMEOUT_MS), true);
+  for (const host of await names(clusterDir(home, cluster)))
+    await removeUnit({ home, cluster, host }, 'command').catch((error: unknown) =>
+      kept.push(`the systemd unit of ${host}: ${toReport(error).message}`),
+    );
   for (const { host } of file.remote)
     kept.push(
       `what the members on host ${host} stored there: delete PGORBIT_HOME/${cluster} on its machine, and the folder ${cluster} on any volume there`,

@@ -17,7 +17,7 @@ import { withLock } from '../change/lock.ts';
 import { isLeaderless, withNamedCluster } from '../../common/client/cluster.ts';
 import { type Control, Interrupted } from '../../common/control.ts';
 import { listAgents, readCluster } from '../../common/client/admin.ts';
-import { unitName } from './systemd-unit.ts';
+import { unitName } from '../../common/process/systemd.ts';
 
 /** How long a new agent may take to replace its processes before the next host is begun. */
 const SETTLE_MS = 60_000;
@@ -108,7 +108,7 @@ async function refuseUnfit(one: Outdated): Promise<void> {
     throw new PgorbitError(
       'unsafe',
       `the systemd unit of ${host} would start ${programOf(agent)} again, not ${AGENT_PROGRAM}`,
-      { hint: 'run `pgorbit agent install-service` and `systemctl daemon-reload`, then try again' },
+      { hint: 'run `pgorbit agent install-service --now`, then try again' },
     );
 }
 

@@ -2,7 +2,12 @@
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { mkdir, stat } from '../../system/paths/fs.ts';
-import { agentCommand, ASKED_TO_END, HALT_SIGNAL } from '../../common/process/launch.ts';
+import {
+  agentCommand,
+  ASKED_TO_END,
+  HALT_SIGNAL,
+  launchInUnit,
+} from '../../common/process/launch.ts';
 import { s3VariablesOfAgent } from '../../backup/s3/environment.ts';
 import type { AgentConfig } from '../../contract/home.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
@@ -13,7 +18,15 @@ import { agentDir } from '../../system/home.ts';
 import type { Control } from '../../common/control.ts';
 import { readApplied } from '../../common/client/admin.ts';
 import { askOwnAgent } from '../../common/client/joined.ts';
-import { renderUnit, unitName, type UnitFacts } from './systemd-unit.ts';
+import {
+  type Manager,
+  runningManagers,
+  systemctl,
+  unitName,
+} from '../../common/process/systemd.ts';
+import { ENABLE_LINGER } from '../../system/linger.ts';
+import { run } from '../../system/programs.ts';
+import { renderUnit, type UnitFacts } from './systemd-unit.ts';
 import { unitPath } from './unit-path.ts';
 import { withGivenPath } from '../../system/paths/search-path.ts';
 
@@ -83,6 +96,45 @@ export async function installServices(
     units.push({ name, file: options.print ? null : join(folder, name), text });
   }
   return units;
+}
+
+/** The manager of this user's units. @throws `usage` if it does not run */
+export async function ownManager(): Promise<Manager> {
+  const manager = process.getuid?.() === 0 ? '--system' : '--user';
+  if ((await runningManagers()).includes(manager)) return manager;
+  throw manager === '--system'
+    ? new PgorbitError('usage', '--now needs systemd, which does not run on this machine', {
+        hint: 'run `pgorbit up` after each boot instead',
+      })
+    : new PgorbitError(
+        'usage',
+        '--now needs the systemd of this user, which this shell does not reach',
+        {
+          hint: 'log in as this user, without su or sudo, or let root install the unit',
+        },
+      );
+}
+
+/** Has systemd load and enable the written units, and waits until the agents run in them. */
+export async function enableServices(
+  { home, progress }: Control,
+  manager: Manager,
+  agents: readonly AgentConfig[],
+): Promise<void> {
+  if (manager === '--user')
+    await run('loginctl', ['--no-ask-password', 'enable-linger']).catch(() =>
+      progress.warn(
+        `the units stop at your logout, and do not start at boot, until root runs \`${ENABLE_LINGER} ${process.getuid?.()}\``,
+      ),
+    );
+  await systemctl(manager, 'daemon-reload');
+  for (const { cluster, host } of agents) {
+    const name = unitName({ cluster, host });
+    progress.step(`enable and start ${name}`);
+    await systemctl(manager, 'enable', name);
+    await launchInUnit({ home, cluster, host }, { manager, name });
+    progress.done();
+  }
 }
 
 /** The folders that a host uses. Its servers must also start while an archive is away. */

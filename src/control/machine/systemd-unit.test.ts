@@ -2,7 +2,8 @@ import { execFile } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { renderUnit, unitName, type UnitFacts } from './systemd-unit.ts';
+import { unitName } from '../../common/process/systemd.ts';
+import { renderUnit, type UnitFacts } from './systemd-unit.ts';
 import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
 const facts: UnitFacts = {
@@ -45,9 +46,9 @@ it('restarts the agent, and leaves the stop of PostgreSQL to it', () => {
       'CPUSchedulingResetOnFork=yes',
       'After=network-online.target',
       'Wants=network-online.target',
-      'ExecStart=/usr/bin/node --max-old-space-size=128 /opt/pgorbit/dist/agent/main.js --home /var/lib/pgorbit --cluster shop --host h1 --replace',
+      expect.stringContaining(`" ${facts.logFile} ${facts.command.join(' ')}`),
       'Environment=PATH=/usr/bin:/bin',
-      'StandardOutput=append:/var/lib/pgorbit/shop/h1/agent/agent.log',
+      'StandardOutput=journal',
       'WantedBy=multi-user.target',
     ]),
   );
@@ -63,7 +64,7 @@ it('quotes arguments that systemd would split or expand', () => {
     command: ['/usr/bin/node', '/srv/a "b"/100%/$HOME'],
     environment: { TZ: 'a b%' },
   });
-  expect(text).toContain('ExecStart=/usr/bin/node "/srv/a \\"b\\"/100%%/$$HOME"\n');
+  expect(text).toContain(' /usr/bin/node "/srv/a \\"b\\"/100%%/$$HOME"\n');
   expect(text).toContain('RequiresMountsFor="/srv/my data"\n');
   expect(text).toContain('Environment="TZ=a b%%"\n');
 });
@@ -80,7 +81,7 @@ it("does not let root open the log in another user's folder", () => {
   const text = renderUnit({ ...facts, user: 'pg' });
   expect(text).not.toContain('append:');
   expect(text).toContain(
-    String.raw`ExecStart=/bin/sh -c "exec \"$$@\" >>\"$$0\" 2>&1" ${facts.logFile} /usr/bin/node `,
+    String.raw`exec \"$$@\" 3>&1 >>\"$$0\" 2>&1" ${facts.logFile} /usr/bin/node `,
   );
 });
 

@@ -26,19 +26,16 @@ export interface UnitFacts {
   wantedBy: 'multi-user.target' | 'default.target';
 }
 
-export const unitName = ({ cluster, host }: { cluster: string; host: string }): string =>
-  `pgorbit-${cluster}-${host}.service`;
-
 const LONGEST_NAME = 255;
-const APPENDING_TO = ['/bin/sh', '-c', 'exec "$@" >>"$0" 2>&1'];
 
 export function renderUnit(facts: UnitFacts): string {
   const { cluster, host, needs, environment, user, logFile, askedToEnd, wantedBy } = facts;
   // WantsMountsFor= exists only since systemd 256. A mount unit that does not exist is ignored.
   const wanted = ['network-online.target', ...new Set(facts.wants.flatMap(mountUnitsFor))];
-  // systemd opens the file of StandardOutput= as root, and another user could make it a link.
-  const command = user === null ? facts.command : [...APPENDING_TO, logFile, ...facts.command];
-  const output = user === null ? `append:${specifiers(logFile)}` : 'journal';
+  // The shell opens the log, because systemd would do so as root, and another user could make it a
+  // link. Descriptor 3 keeps the journal. Without its folder or its Node, the agent is not retried.
+  const script = `[ -d "\${0%/*}" ] && [ -e "$1" ] || { echo "$0 or $1 is gone"; exit ${askedToEnd}; }; exec "$@" 3>&1 >>"$0" 2>&1`;
+  const command = ['/bin/sh', '-c', script, logFile, ...facts.command];
   // A user's service manager may not have the privilege. The agent then uses what LimitNICE allows.
   const nice = wantedBy === 'multi-user.target' ? `Nice=${AGENT_NICE}\n` : '';
   return `[Unit]
@@ -54,13 +51,14 @@ ExecStart=${command.map(argument).join(' ')}
 ${Object.entries(environment)
   .map(([name, value]) => `Environment=${quoted(`${name}=${value}`)}\n`)
   .join('')}${user === null ? '' : `User=${user}\n`}WorkingDirectory=/
-StandardOutput=${output}
-StandardError=${output}
+StandardOutput=journal
+SyslogIdentifier=pgorbit
 Restart=always
 RestartSec=1
 RestartPreventExitStatus=${askedToEnd}
 SuccessExitStatus=${askedToEnd}
-# Only the agent gets the signals. It shuts PostgreSQL down when the unit or the machine stops.
+# Only the agent gets the signals. When the unit or the machine stops, it hands over, and then
+# shuts PostgreSQL down.
 # PostgreSQL keeps running when the unit is restarted, or the agent crashes.
 KillMode=process
 KillSignal=${facts.haltSignal}
@@ -71,7 +69,7 @@ TimeoutStopSec=150
 Delegate=yes
 LimitNOFILE=65536
 TasksMax=infinity
-# Under memory pressure the agent is not the first to go.
+# Under memory pressure the agent and the postmasters are not the first to go.
 OOMScoreAdjust=-500
 # The agent gets the processor before the queries in this unit. Its children do not inherit that.
 ${nice}LimitNICE=${AGENT_NICE}

@@ -56,6 +56,8 @@ export interface DecisionInput {
   usage: GroupUsage | null;
   /** The members that leave the group with their machine, so that no agent deletes their files. */
   abandoned?: readonly string[];
+  /** The hosts that are about to shut down. Absent unless the group can go on without them. */
+  stopping?: readonly string[];
   /** The last report about archiving, unless it is too old. */
   archive?: ArchiveReport | null;
   /** This cluster's role as one of two sites; null if it has no second site. */
@@ -333,6 +335,9 @@ export function candidates(context: Context, by: 'replayed' | 'received' = 'repl
         a.localeCompare(b),
     );
 }
+
+export const isStopping = (context: Context, name: string): boolean =>
+  context.input.stopping?.includes(context.member(name).host) === true;
 
 /** The end of the WAL that a member has, according to its report. */
 export function positionOf(report: MemberReport | null): WalPosition {

@@ -5,6 +5,7 @@
 import {
   candidates,
   isElectable,
+  isStopping,
   mayBePromoted,
   problemOf,
   streams,
@@ -19,6 +20,7 @@ import { hasReadyPrimary } from './members.ts';
 import { awaitsNews, noNews } from './news.ts';
 import { drainUnnoticed, hasCaughtUp } from './reclone.ts';
 import { reinit } from './reinit.ts';
+import { leaveStoppingHost } from './stopping-host.ts';
 import { hasSeveralDisks } from './witnesses.ts';
 import type { Operation, WalPosition } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
@@ -41,6 +43,11 @@ export const operationRules: Rule[] = [
   // A requested promotion that accepts the loss of unreadable WAL. It replaces a promotion that
   // can't succeed without that WAL.
   { name: 'promote-accept-loss', whilePaused: true, apply: promoteAcceptingLoss },
+  // The primary's host is about to shut down.
+  {
+    name: 'host-stopping',
+    apply: (context) => leaveStoppingHost(context, () => successors(context)),
+  },
   // The preferred primary keeps up again, so it becomes the primary.
   { name: 'prefer', apply: prefer },
   // Restarts the replicas one by one, then the primary.
@@ -104,10 +111,21 @@ function canTakeOver(context: Context, name: string): boolean {
     isElectable(context, name) &&
     mayBePromoted(context, name) &&
     hasRoom(context, name) &&
+    !isStopping(context, name) &&
     streams(context, name) &&
     (voters.length === 0 || voters.includes(name)) &&
     voterChange === null
   );
+}
+
+/** The members to which a switchover can begin, those with sound pages and all slots first. */
+function successors(context: Context): string[] {
+  const flaws = (name: string): number =>
+    2 * Number(isDamaged(context, name)) +
+    Number(missingSlots(context, context.record.primary!, name).length > 0);
+  return candidates(context)
+    .filter((name) => canTakeOver(context, name))
+    .sort((a, b) => flaws(a) - flaws(b));
 }
 
 function switchover(context: Context, operation: Of<'switchover'>): boolean {
@@ -123,6 +141,10 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
     if (!isElectable(context, operation.to) || !streams(context, operation.to)) {
       const why = noNews(context, operation.to) ?? `it does not stream from ${operation.from}`;
       finish(context, false, `${operation.to} cannot take over: ${why}`);
+      return true;
+    }
+    if (isStopping(context, operation.to)) {
+      finish(context, false, `${operation.to} cannot take over: its host is stopping`);
       return true;
     }
     const both =

@@ -468,6 +468,12 @@ const TESTS: Record<string, () => void> = {
       to: 'n2',
     });
   },
+  'host-stopping'() {
+    const scene = new Quorum();
+    scene.spec.members['n3']!.host = scene.member('n3').host = 'h3';
+    scene.stopping = ['h1'];
+    expect(scene.wait(500).operation).toMatchObject({ kind: 'switchover', from: 'n1', to: 'n3' });
+  },
   joined() {
     const scene = new Scene();
     scene.record!.members['n2'] = memberRecord('n2', {

@@ -18,6 +18,7 @@ import { dataProven, nextStep, type Step } from './next-step.ts';
 import { perform, type Attached } from './perform.ts';
 import { Preparation } from './preparation.ts';
 import { Reach } from './reach.ts';
+import { awaitReaders } from './steps/drain.ts';
 import { reportOf } from './report.ts';
 import type { Place } from '../../common/place.ts';
 import { IDLE_MS, restAsFollower, restAsPrimary } from './rest.ts';
@@ -99,6 +100,10 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     } finally {
       await storage.close();
     }
+  }
+
+  drain(signal: AbortSignal): Promise<void> {
+    return awaitReaders(this.member, signal);
   }
 
   report(): MemberReport {

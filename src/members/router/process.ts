@@ -24,6 +24,7 @@ import { programFile } from '../../system/programs.ts';
 import { reach } from '../../system/reach.ts';
 import { socketIn } from '../../topology/lines.ts';
 import { readTail } from '../../system/files.ts';
+import { until } from '../../system/wait.ts';
 import { VERSIONS } from '../../contract/versions.ts';
 
 const WHAT = 'the router';
@@ -121,8 +122,8 @@ export async function reloadRouter(
   await writeConfig(place, config);
   const { size } = await stat(log);
   sendSignal(id.pid, 'SIGHUP');
-  const until = performance.now() + RELOAD_MS;
-  while (isAlive(id) && performance.now() < until) {
+  const deadline = performance.now() + RELOAD_MS;
+  while (isAlive(id) && performance.now() < deadline) {
     await sleep(POLL_MS);
     const said = await readTail(log, size);
     if (said.includes(readyLine(id.pid))) return;
@@ -146,6 +147,16 @@ export async function adoptRouter({
   if (!(await exists(runDir(dir)))) return null;
   const id = await account.run(findProcess, { dir: await reach(runDir(dir), account.user) });
   return id !== null && isAlive(id) && belongsTo(id.pid, account.user) ? adoptCompanion(id) : null;
+}
+
+/** The supervisor of an earlier release ends its sessions at once. */
+export async function drainRouter(
+  { id }: Companion,
+  timeoutMs: number,
+  signal: AbortSignal,
+): Promise<void> {
+  if (isAlive(id)) sendSignal(id.pid, 'SIGINT');
+  await until(() => !isAlive(id), timeoutMs, POLL_MS, signal);
 }
 
 export const stopRouter = (router: Companion): Promise<void> => stopCompanion(router, WHAT);

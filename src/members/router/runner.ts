@@ -19,6 +19,7 @@ import { rotateLog } from '../../system/rotate.ts';
 import { ClientConnection } from '../../wire/client.ts';
 import {
   adoptRouter,
+  drainRouter,
   isSupervisor,
   logFile,
   reloadRouter,
@@ -102,6 +103,12 @@ export class RouterRunner {
   outdated(): string | null {
     const isCurrent = this.#config !== null || this.#error !== null;
     return this.#wanted === null || isCurrent ? null : `the router of ${this.#options.group}`;
+  }
+
+  /** Lets the router's transactions end, after which it exits. The Lifecycle must have ended. */
+  async drain(timeoutMs: number, signal: AbortSignal): Promise<void> {
+    this.#error = { code: 'operation-failed', message: 'its host is stopping' };
+    if (this.#own.process !== null) await drainRouter(this.#own.process, timeoutMs, signal);
   }
 
   /** Stops the process. The Lifecycle must have ended. */

@@ -181,6 +181,8 @@ export class Scene {
     this.decide();
   }
 
+  stopping: string[] = [];
+
   input(): DecisionInput {
     const followersOf = (upstream: string | null) =>
       Object.values(this.reports)
@@ -212,6 +214,7 @@ export class Scene {
       usage: this.usage ?? usageWith(this.shares, this.record),
       archive: this.archive,
       site: this.site,
+      stopping: this.stopping,
       running: this.operations(),
     };
   }

@@ -45,16 +45,27 @@ export async function awaitClients(
   });
 }
 
+/** Waits for the transactions on a replica that is about to stop, and gets no more reads. */
+export async function awaitReaders(member: Member, signal: AbortSignal): Promise<void> {
+  const { router } = member.orders.spec;
+  if (router == null || member.observation?.inRecovery !== true) return;
+  await sleep(LEAVE_MS, signal);
+  await watch(member, router.drainMs, 0, signal, ({ running }) => running === 0, 'replica');
+}
+
 interface Clients {
   sessions: number;
   /** The number of statements that are waited for. */
   running: number;
 }
 
-/** Counts statements that have run for less than $1 ms, in transactions begun over $2 ms ago. */
+/**
+ * Counts statements that have run for less than $1 ms, and with $3 also transactions that have,
+ * if the transaction has begun over $2 ms ago.
+ */
 const CLIENTS = `select pg_catalog.count(*)::int as sessions, pg_catalog.count(*) filter (
-    where state in ('active', 'fastpath function call')
-      and query_start > pg_catalog.now() - $1 * interval '1 ms'
+    where case when state in ('active', 'fastpath function call') then query_start
+        when $3 then xact_start end > pg_catalog.now() - $1 * interval '1 ms'
       and coalesce(xact_start, query_start) < pg_catalog.now() - $2 * interval '1 ms')::int as running
   from pg_catalog.pg_stat_activity where backend_type = 'client backend' and application_name <> 'pgorbit'`;
 
@@ -65,16 +76,20 @@ async function watch(
   lateMs: number,
   signal: AbortSignal | undefined,
   isOver: (clients: Clients) => boolean,
+  role: 'primary' | 'replica' = 'primary',
 ): Promise<void> {
-  const { term } = member.orders;
+  const { term, awaitsTransactions = role === 'replica' } = member.orders;
   const began = member.now();
   for (let waited = 0; waited < drainMs + lateMs; waited = member.now() - began) {
     // A failover does not wait for clients.
-    if (signal?.aborted === true || member.orders.term !== term || !mayKeepWriting(member)) return;
+    if (signal?.aborted === true || member.orders.term !== term) return;
+    if (role === 'primary' && !mayKeepWriting(member)) return;
     try {
       const [clients] = await member
         .sql()
-        .query<Clients>(CLIENTS, [drainMs, waited - lateMs], { timeoutMs: ANSWER_MS });
+        .query<Clients>(CLIENTS, [drainMs, waited - lateMs, awaitsTransactions], {
+          timeoutMs: ANSWER_MS,
+        });
       if (isOver(clients!)) return;
     } catch (error) {
       member.environment.log.warn({ err: error }, 'the running statements are not known');

@@ -59,6 +59,8 @@ export const CHINESE_TITLES: Readonly<Record<string, string>> = {
   'host-joined': '主机已加入',
   'host-lost': '主机被宣告丢失',
   'build-unfit': 'PostgreSQL 构建不适用',
+  'host-stopping': '主机正在停止',
+  'hand-over-skipped': '主库未能移交',
   'host-reachable': '主机已恢复联系',
   'host-unreachable': '主机失去联系',
   'commits-discarded': '回退丢弃了提交',
