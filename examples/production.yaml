@@ -2,7 +2,8 @@
 #
 # Three machines, any one of which may be lost, with a router on each. docs/guide/production.md explains it.
 cluster: shop
-engine: { version: 18 }
+engine: { bin: /usr/lib/postgresql/17/bin }
+monitoring: true
 
 hosts:
   h1: db1.lab
@@ -13,14 +14,14 @@ groups:
   main:
     storage: local
     commit: quorum
+    memory: auto
     router: { rw: 6432, ro: 6433, split: 6434 }
-    # backup:
-    #   to: /mnt/backups/shop # the same folder on all hosts, or s3://BUCKET/PREFIX
-    #   full: sunday 02:30
-    #   incremental: daily 02:30
-    #   keep: { days: 14, monthly: 12 }
-    #   compression: zstd
-    #   verify: saturday 04:00
+    backup:
+      to: /mnt/backups/shop
+      full: sunday 02:30
+      incremental: daily 02:30
+      keep: { days: 14, monthly: 12 }
+      verify: saturday 04:00
     members:
       n1: { host: h1, role: primary, port: 5433 }
       n2: { host: h2, role: replica, port: 5433 }

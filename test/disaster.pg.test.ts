@@ -1,6 +1,6 @@
 /** docs/guide/disaster.md: three machines are lost, and three empty ones continue from S3. */
 import { once } from 'node:events';
-import { readFile, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream';
@@ -12,7 +12,7 @@ import { HAS_SEAWEEDFS, SEAWEEDFS, seaweedSettings } from '../src/backup/testing
 import type { GroupStatus, StatusDocument } from '../src/model/api.ts';
 import { parseLsn } from '../src/system/lsn.ts';
 import { cleanUpIn } from '../src/system/testing/fixtures.ts';
-import { ROOT } from './support/built.ts';
+import { productionExample } from './support/production-example.ts';
 
 const reason = await whyNoLab();
 const FORWARDER = `const net = require('net'), [file, host] = process.argv.slice(1);
@@ -70,8 +70,7 @@ describe.skipIf(reason !== null || !HAS_SEAWEEDFS)(
       await must(h1, 'backup', 'keygen', key);
       const to = JSON.stringify(`s3://${bucket}/${prefix}`);
       const backup = `backup: { to: ${to}, full: daily 2am, compression: zstd, key_file: ${key} }`;
-      const example = await readFile(join(ROOT, 'examples/production.yaml'), 'utf8');
-      await writeFile(manifest, example.replace('# backup:', backup));
+      await writeFile(manifest, productionExample(backup));
       const s3 = { endpoint: `http://${lab.switch.address}:9000`, accessKeyId, secretAccessKey };
       const prepare = async (machine: Machine): Promise<void> => {
         const script = 'mkdir -p "$PGORBIT_HOME"; umask 077; echo "$0" > "$PGORBIT_HOME/s3.yaml"';

@@ -2,7 +2,7 @@
  * The guide for production on three machines. Their names have no reverse records, and two of them
  * have Debian's line with 127.0.1.1 in /etc/hosts.
  */
-import { readFile, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { upAndJoin } from '../chaos/machines/join.ts';
@@ -10,7 +10,7 @@ import { Lab, whyNoLab } from '../chaos/machines/lab.ts';
 import type { Machine } from '../chaos/machines/machine.ts';
 import type { StatusDocument } from '../src/model/api.ts';
 import { which } from '../src/volume/command.ts';
-import { ROOT } from './support/built.ts';
+import { productionExample } from './support/production-example.ts';
 import { startNameServer } from './support/name-server.ts';
 
 const reason =
@@ -48,7 +48,7 @@ describe.skipIf(reason !== null)(
         await machine.setEtc('hosts', `127.0.0.1 localhost\n${own}`);
       }
       const manifest = join(lab.shared, 'shop.yaml');
-      await writeFile(manifest, await readFile(join(ROOT, 'examples/production.yaml')));
+      await writeFile(manifest, productionExample());
       await upAndJoin({ h1, h2, h3 }, manifest);
     }, 300_000);
     afterAll(async () => {

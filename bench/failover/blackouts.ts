@@ -3,7 +3,7 @@
  * every router while machines lose all their packets for a moment. The rows count what that has
  * ended or restarted.
  */
-import { copyFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { loadavg } from 'node:os';
 import { join } from 'node:path';
 import { upAndJoin } from '../../chaos/machines/join.ts';
@@ -11,7 +11,8 @@ import { Lab, whyNoLab } from '../../chaos/machines/lab.ts';
 import type { Machine } from '../../chaos/machines/machine.ts';
 import type { StatusDocument } from '../../src/model/api.ts';
 import { sleep } from '../../src/system/lifecycle.ts';
-import { ensureBuilt, ROOT } from '../../test/support/built.ts';
+import { ensureBuilt } from '../../test/support/built.ts';
+import { productionExample } from '../../test/support/production-example.ts';
 import { roundsOf, type BenchContext, type BenchResult, type Row } from '../lib/bench.ts';
 
 const CLIENTS = 4;
@@ -58,7 +59,7 @@ async function onMachines(run: (lab: Lab) => Promise<Row[]>): Promise<BenchResul
   try {
     const [h1, h2, h3] = lab.machines as [Machine, Machine, Machine];
     const manifest = join(lab.shared, 'shop.yaml');
-    await copyFile(join(ROOT, 'examples/production.yaml'), manifest);
+    await writeFile(manifest, productionExample());
     await upAndJoin({ h1, h2, h3 }, manifest);
     const { code, stderr } = await h1.run(['sh', '-c', 'pgbench -iq -s 3 "$(pgorbit uri)"']);
     if (code !== 0) throw new Error(`pgbench -i has failed: ${stderr}`);

@@ -55,6 +55,11 @@ export const releaseSteps = (): Step[] => [
     command: npm('test:image'),
     whyNot: async () => missingProgram('mmdebstrap', 'buildah', 'docker-compose') ?? whyNoLab(),
   },
+  {
+    name: 'debian',
+    command: ['node', 'scripts/run.mjs', 'test/debian/main.ts'],
+    whyNot: async () => missingProgram('mmdebstrap', 'systemd-nspawn') ?? whyNoLab(),
+  },
   // With Citus installed, the steps `test` and `long` also run the tests of sharding on it.
   {
     name: 'citus-chaos',

@@ -9,11 +9,19 @@ export const sitting: Sitting = {
     {
       page: 'docs/guide/production.md',
       notes: [
-        { at: 'cluster: shop', into: 'cat >shop.yaml' },
+        ...['postgresql-common', 'create_main_cluster', '.deb'].map((at) => ({
+          at,
+          skip: 'These machines have no packages of their own. test/debian runs it.',
+        })),
+        {
+          at: 'cluster: shop',
+          into: 'cat >shop.yaml',
+          values: { 'bin: /usr/lib/postgresql/17/bin': 'version: 18', '/mnt/backups': '$SHARED' },
+        },
         { at: 'status --check', before: 'healthy' },
         { at: 'host ls', on: ALL },
-        // The machines have no systemd to run the commands that this prints.
-        { at: 'install-service', on: ALL, shows: /systemctl/ },
+        // The machines have no systemd.
+        { at: 'install-service', on: ALL, values: { ' --now': '' }, shows: /systemctl/ },
         { at: 'version()', on: ALL, shows: /PostgreSQL 18/ },
         { at: '--all-hosts', shows: /(db\d\.lab:6432,?){3}/ },
         {
