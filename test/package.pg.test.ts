@@ -152,7 +152,7 @@ describe.skipIf(!IS_POSSIBLE)('the package (needs root, dpkg and a self-containe
   });
 
   test('is purged once the last server has stopped, and leaves the data', async () => {
-    const data = '/var/lib/pgorbit/shop/db1/members/main/pg1/data';
+    const data = '/var/lib/pgorbit/shop/db1/members/main/pg1/storage/data';
     await sh(`mkdir -p ${data}; echo 18 >${data}/PG_VERSION`);
     const server = await start(`cd ${data}; exec -a /opt/bin/postgres ${IDLE}`);
     // These do not count: another server, a mere mention of the path, and a container.
