@@ -55,10 +55,10 @@ import type { RaftStore } from '../consensus/raft-store.ts';
 import { agentDir } from '../system/home.ts';
 import { CLOCK } from '../system/clock.ts';
 import { Bell, Lifecycle, sleep } from '../system/lifecycle.ts';
-import { EventLog } from './status/event-log.ts';
+import type { EventLog } from './status/event-log.ts';
 import type { EventDraft } from '../system/event.ts';
 import type { Log } from '../system/log.ts';
-import { rotateLog } from '../system/rotate.ts';
+import { openEvents, rotateAgentLog } from './process/logs.ts';
 import { stepAside } from './leading/step-aside.ts';
 import type { ReportRequest } from '../contract/reports.ts';
 import type { AgentConfig } from '../contract/home.ts';
@@ -84,10 +84,7 @@ const FEED_RETRY_MS = 10_000;
 /** Pause between attempts to read the newest state of the cluster. */
 const CATCH_UP_MS = 500;
 const VOTERS_EVERY_MS = 1_000;
-const ROTATE_EVERY_MS = 60_000;
 const COUNTS_EVERY_MS = 5_000;
-/** The log is rotated at this size, in bytes. One older file is kept. */
-const AGENT_LOG_LIMIT = 8 * 1024 * 1024;
 const CERTIFICATE_EVERY_MS = 5_000;
 
 interface Parts extends Pick<Agent, 'store' | 'transport' | 'events' | 'recovery'> {
@@ -173,15 +170,7 @@ export class Agent {
       seal,
       store,
       transport,
-      events: new EventLog({
-        file: join(dir, 'events.jsonl'),
-        host: config.host,
-        onError,
-        onEvent: ({ level, kind, group, member, message }) => {
-          log[level === 'warning' ? 'warn' : level]({ kind, group, member }, message);
-          options.journal?.({ level, kind, message });
-        },
-      }),
+      events: openEvents(dir, options, onError),
       life: new Lifecycle(onError),
     });
     if (damage !== null) agent.tell(damage);
@@ -456,9 +445,7 @@ export class Agent {
     watchForDismissal(this.#life, this, () => this.#leader);
     const dir = agentDir(this.home, this.config.cluster, this.config.host);
     keepAgentReserve(this.#life, dir);
-    this.#life.every(ROTATE_EVERY_MS, 'rotating the log', async () => {
-      await rotateLog(join(dir, 'agent.log'), AGENT_LOG_LIMIT);
-    });
+    rotateAgentLog(this.#life, dir);
     this.#life.run('watching the lease', async (signal) => {
       while (!signal.aborted) await this.#leaseBell.wait(this.members.watchLease(), signal);
     });

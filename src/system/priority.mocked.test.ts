@@ -5,7 +5,10 @@ import { cleanEnvironment } from './environment.ts';
 import { readFileSync, writeFileSync } from './paths/fs.ts';
 import { forkBehind } from './priority.ts';
 
-vi.mock('./paths/fs.ts', () => ({ readFileSync: vi.fn(), writeFileSync: vi.fn() }));
+vi.mock('./paths/fs.ts', () => ({
+  readFileSync: vi.fn<() => unknown>(),
+  writeFileSync: vi.fn<() => unknown>(),
+}));
 
 it.each([
   [-500, true, '0'],

@@ -3,14 +3,14 @@
  * what they have met. It writes, except on the port `ro` of the production guide.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import pg from 'pg';
+import { Client } from 'pg';
 
 const result = { acknowledged: [], errors: [], reconnects: 0, longestPauseMs: 0 };
 const stop = new AbortController();
 process.on('SIGTERM', () => stop.abort());
 
 async function connect(connectionString) {
-  const client = new pg.Client({ connectionString, ssl: { rejectUnauthorized: false } });
+  const client = new Client({ connectionString, ssl: { rejectUnauthorized: false } });
   // The next query fails, too.
   client.on('error', () => {});
   await client.connect();

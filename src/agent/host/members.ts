@@ -13,8 +13,7 @@ import type { HostVolumes } from './volumes.ts';
 import { isIP } from 'node:net';
 import { dirname } from 'node:path';
 import type { Engine } from '../../engine/find.ts';
-import { engineOf, purposeOf } from '../../model/upgrade.ts';
-import { commitsAwaitReplica, upgradeToFollow } from '../../decide/group/upgrade-followers.ts';
+import { engineOf } from '../../model/upgrade.ts';
 import { HostEngines } from './engines.ts';
 import {
   hasTlsRule,
@@ -32,7 +31,7 @@ import type { MemberTls, Orders } from '../../members/orders.ts';
 import { clearDrill, drill } from '../../members/postgres/drill.ts';
 import { detachmentFrom } from '../../members/postgres/detachment.ts';
 import { detach } from '../../members/postgres/steps/detach.ts';
-import { pauseOf } from '../../members/paused.ts';
+import { ordersInRecord } from './record-orders.ts';
 import { placeOf, type Place } from '../../common/place.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
 import type { LocalMember } from '../../members/postgres/views/feed.ts';
@@ -360,25 +359,7 @@ export class HostMembers {
     const orders: Orders = {
       engine,
       goal: goalOf(member, stopped),
-      term: record.term,
-      record: member,
-      pause: pauseOf(record, member.name),
-      upgrade: upgradeToFollow(record, member),
-      ...(record.restore?.member === member.name && {
-        restore: {
-          wanted: record.restore,
-          home: this.#options.home,
-          isPrimary: record.primary === member.name,
-        },
-      }),
-      ...(record.upgraded?.unfinished && { unfinishedUpgrade: record.upgraded.number }),
-      ...(record.upgraded && !record.upgraded.unfinished && { wasUpgraded: true }),
-      ...(commitsAwaitReplica(record) && { awaitsReplica: true }),
-      ...(record.restore &&
-        purposeOf(record.restore.source) === 'rollback' && { isRollingBack: true }),
-      ...(record.operation?.kind === 'switchover' && { successor: record.operation.to }),
-      ...(record.operation?.kind === 'switchover' &&
-        record.operation.awaitsTransactions && { awaitsTransactions: true }),
+      ...ordersInRecord(record, member, this.#options.home),
       ...(stopped && { isClusterStopped: true }),
       spec: group,
       systemIdentifier: record.systemIdentifier,

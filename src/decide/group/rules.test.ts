@@ -470,9 +470,9 @@ const TESTS: Record<string, () => void> = {
   },
   'host-stopping'() {
     const scene = new Quorum();
-    scene.spec.members['n3']!.host = scene.member('n3').host = 'h3';
+    scene.spec.members['n2']!.host = scene.member('n2').host = 'h2';
     scene.stopping = ['h1'];
-    expect(scene.wait(500).operation).toMatchObject({ kind: 'switchover', from: 'n1', to: 'n3' });
+    expect(scene.wait(500).operation).toMatchObject({ kind: 'switchover', from: 'n1', to: 'n2' });
   },
   joined() {
     const scene = new Scene();

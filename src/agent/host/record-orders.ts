@@ -1,0 +1,31 @@
+/** The part of a member's orders that follows from its group's record alone. Pure. */
+import { commitsAwaitReplica, upgradeToFollow } from '../../decide/group/upgrade-followers.ts';
+import type { Orders } from '../../members/orders.ts';
+import { pauseOf } from '../../members/paused.ts';
+import type { GroupRecord, MemberRecord } from '../../model/record.ts';
+import { purposeOf } from '../../model/upgrade.ts';
+
+export const ordersInRecord = (
+  record: GroupRecord,
+  member: MemberRecord,
+  home: string,
+): Partial<Orders> & Pick<Orders, 'term' | 'record'> => ({
+  term: record.term,
+  record: member,
+  pause: pauseOf(record, member.name),
+  upgrade: upgradeToFollow(record, member),
+  ...(record.restore?.member === member.name && {
+    restore: {
+      wanted: record.restore,
+      home,
+      isPrimary: record.primary === member.name,
+    },
+  }),
+  ...(record.upgraded?.unfinished && { unfinishedUpgrade: record.upgraded.number }),
+  ...(record.upgraded && !record.upgraded.unfinished && { wasUpgraded: true }),
+  ...(commitsAwaitReplica(record) && { awaitsReplica: true }),
+  ...(record.restore && purposeOf(record.restore.source) === 'rollback' && { isRollingBack: true }),
+  ...(record.operation?.kind === 'switchover' && { successor: record.operation.to }),
+  ...(record.operation?.kind === 'switchover' &&
+    record.operation.awaitsTransactions && { awaitsTransactions: true }),
+});
