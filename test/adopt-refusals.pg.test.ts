@@ -122,8 +122,12 @@ describe.skipIf(skip)(`${name}`, { timeout: 600_000 }, () => {
     await old.query("begin; insert into t values (0); prepare transaction 'half'");
     await finishRefused(/prepared transactions: "half"/, stop);
     await old.query("rollback prepared 'half'");
-    await old.query('create unlogged table "Cache" as select 1; create unlogged table empty ()');
-    await finishRefused(/have contents: postgres.public."Cache"\n/, stop);
+    await old.query(`create unlogged table "Cache" as select 1; create unlogged table empty (a serial, b serial);
+      select nextval('empty_a_seq'); alter table "Cache" owner to pg_monitor, enable row level security, force row level security`);
+    await finishRefused(
+      /have contents: postgres.public."Cache", postgres.public.empty_a_seq\n/,
+      stop,
+    );
     await old.query('drop table "Cache", empty');
   });
 

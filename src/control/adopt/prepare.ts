@@ -4,7 +4,8 @@ import { isUp } from '../../decide/cluster/health.ts';
 import { lsnNumber } from '../../decide/group/context.ts';
 import { askSource } from '../../engine/foreign/look.ts';
 import { foreignTarget } from '../../engine/foreign/server.ts';
-import { SqlSession, type SqlTarget } from '../../engine/sql.ts';
+import { hasRows } from '../../engine/has-rows.ts';
+import { SqlSession, type Sql, type SqlTarget } from '../../engine/sql.ts';
 import type { Adoption, SourceAnswer } from '../../model/adoption.ts';
 import type { MemberStatus, StatusDocument } from '../../model/api.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
@@ -174,9 +175,21 @@ function refuseUnlogged(names: readonly string[], have: string): void {
 }
 
 const UNLOGGED = `
-select format('%I.%I', nspname, relname) as name, relkind = 'S' as "isSequence"
+select c.oid, format('%I.%I', nspname, relname) as name, relkind = 'S' as "isSequence"
 from pg_class c join pg_namespace n on n.oid = relnamespace
 where relpersistence = 'u' and relkind in ('r', 'S') order by 1`;
+
+interface Unlogged {
+  oid: number;
+  name: string;
+  isSequence: boolean;
+}
+
+async function hasContents(sql: Sql, { oid, name, isSequence }: Unlogged): Promise<boolean> {
+  if (!isSequence) return hasRows(sql, name, CATCH_UP_MS);
+  const called = 'select where pg_sequence_last_value($1::oid) is not null';
+  return (await sql.query(called, [oid], { timeoutMs: CATCH_UP_MS })).length > 0;
+}
 
 /** The unlogged tables and sequences in all databases; with `used`, only those that have contents. */
 async function unloggedOn(target: SqlTarget, used: boolean): Promise<string[]> {
@@ -188,11 +201,8 @@ async function unloggedOn(target: SqlTarget, used: boolean): Promise<string[]> {
   const found: string[] = [];
   for (const { database } of databases)
     await withSession({ ...target, database }, async (sql) => {
-      for (const one of await sql.query<{ name: string; isSequence: boolean }>(UNLOGGED)) {
-        const any = `select from only ${one.name} ${one.isSequence ? 'where is_called' : 'limit 1'}`;
-        if (!used || (await sql.query(any, [], { timeoutMs: CATCH_UP_MS })).length > 0)
-          found.push(`${database}.${one.name}`);
-      }
+      for (const one of await sql.query<Unlogged>(UNLOGGED))
+        if (!used || (await hasContents(sql, one))) found.push(`${database}.${one.name}`);
     });
   return found;
 }
