@@ -9,7 +9,7 @@
  */
 import { knowsChanges, requireChanges } from '../../common/change.ts';
 import { asNewCluster, scheduleWarnings, zoneWarnings } from '../../decide/cluster/compare.ts';
-import { removesDatanodes } from '../../decide/cluster/shards.ts';
+import { datanodeNotes, removesDatanodes } from '../../decide/cluster/shards.ts';
 import type { ClusterEdit, StatusDocument } from '../../model/api.ts';
 import type { ChangeProgress } from '../../model/change.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
@@ -210,6 +210,7 @@ async function show(
 ): Promise<void> {
   const { progress } = control;
   const notes = [...(await checkHere(control, plan, options)), ...(asked?.notes ?? [])];
+  if (plan.before !== null) notes.push(...datanodeNotes(plan.before, plan.manifest.spec));
   for (const note of new Set(notes)) progress.note(note);
   const spec = plan.before === null ? asNewCluster(plan.manifest.spec) : plan.manifest.spec;
   for (const warning of [

@@ -2,7 +2,7 @@
 import { moveShards, planShards } from '../../common/shards/move-shards.ts';
 import { movesOf, moveTables } from '../../common/shards/move-tables.ts';
 import type { Move } from '../../common/shards/servers.ts';
-import { chooseGtm } from '../../decide/cluster/shards.ts';
+import { chooseGtm, superuserNotes } from '../../decide/cluster/shards.ts';
 import {
   hasCitus,
   tablesOf,
@@ -28,11 +28,9 @@ export interface RebalanceRequest {
 
 export function rebalance(control: Control, request: RebalanceRequest): Promise<Move[]> {
   return withCluster(control, async (cluster) => {
-    const {
-      name: gtm,
-      sharding,
-      usesCitus,
-    } = chooseGtm((await cluster.document()).spec, request.group);
+    const group = chooseGtm((await cluster.document()).spec, request.group);
+    const { name: gtm, sharding, usesCitus } = group;
+    for (const note of superuserNotes(group)) control.progress.note(note);
     const servers = await reachShards(control, cluster);
     const primary = servers.primary(gtm);
     const only = request.database ?? (request.tables.length === 0 ? null : 'postgres');

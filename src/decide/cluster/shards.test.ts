@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { loadManifest } from '../../manifest/load.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { compareSpecs } from './compare.ts';
-import { withCoordinator, withDatanode, withoutNodes } from './shards.ts';
+import { datanodeNotes, withCoordinator, withDatanode, withoutNodes } from './shards.ts';
 
 const EXAMPLE = readFileSync(new URL('../../../examples/sharded.yaml', import.meta.url), 'utf8');
 const DATANODES = '[dn1, dn2, dn3]';
@@ -60,4 +60,16 @@ test.each([
   ['24077', '24072', 'already used'],
 ])('refuses the manifest if "%s" is replaced by "%s"', (from, to, message) => {
   expect(() => specOf(EXAMPLE.replace(from, to))).toThrow(message);
+});
+
+test.each([
+  ['sharded', []],
+  ['citus', [expect.stringContaining('as a superuser')]],
+])('a change of datanodes says if it trusts the owners of tables: %s', (example, notes) => {
+  const text = readFileSync(new URL(`../../../examples/${example}.yaml`, import.meta.url), 'utf8');
+  const fewer = specOf(text);
+  const more = specOf(withDatanode(text, fewer, {}).text);
+  expect(datanodeNotes(fewer, more)).toEqual(notes);
+  expect(datanodeNotes(more, fewer)).toEqual(notes);
+  expect(datanodeNotes(more, more)).toEqual([]);
 });

@@ -46,6 +46,17 @@ export function datanodeChanges(
 export const removesDatanodes = (before: ClusterSpec, after: ClusterSpec): boolean =>
   datanodeChanges(before, after).some(({ removed }) => removed.length > 0);
 
+/** What a command says before it reads or moves rows. */
+export const superuserNotes = ({ usesCitus }: Gtm): string[] =>
+  usesCitus
+    ? [
+        'with Citus, tables are read and copied as a superuser, which can call the functions of any role (docs/security.md#moving-and-verifying-rows)',
+      ]
+    : [];
+
+export const datanodeNotes = (before: ClusterSpec, after: ClusterSpec): string[] =>
+  datanodeChanges(before, after).flatMap(({ gtm }) => superuserNotes(gtm));
+
 /** Adds a datanode with the settings and the roles of the last one, on the least used hosts. */
 export function withDatanode(
   text: string,

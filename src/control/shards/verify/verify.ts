@@ -1,5 +1,5 @@
 /** Checks that the rows of a sharded cluster are where they should be, and repairs its tables. */
-import { chooseGtm } from '../../../decide/cluster/shards.ts';
+import { chooseGtm, superuserNotes } from '../../../decide/cluster/shards.ts';
 import { databasesOf, hasCitus } from '../../../sharding/index.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import { withCluster } from '../../../common/client/cluster.ts';
@@ -40,6 +40,7 @@ export function verify(control: Control, request: VerifyRequest): Promise<Verifi
       throw new PgorbitError('usage', 'the tables of Citus cannot be repaired by pgorbit', {
         hint: 'leave out --repair to compare the copies of reference tables',
       });
+    for (const note of superuserNotes(gtm)) control.progress.note(note);
     const servers = await reachShards(control, cluster);
     const open = await databasesOf(servers.primary(gtm.name));
     if (request.database === undefined) {
