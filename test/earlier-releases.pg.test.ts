@@ -349,6 +349,10 @@ groups:
               release === '0.1.0' ? /ECONNREFUSED|ECONNRESET|Connection terminated/ : undefined;
             await undisturbed(cluster, [uri], () => cluster.must('up'), restart);
             expect(await releasesOf(cluster)).toEqual([RELEASE, RELEASE]);
+            const earlier = `execute direct on (dn1) 'select count(*)::int from pg_proc where proname = ''pgxc_read_all'''`;
+            await expect
+              .poll(() => runAt(uri, earlier), { timeout: 240_000, interval: 1_000 })
+              .toEqual([[0]]);
             await cluster.must('down');
             await audit(await restore(cluster, '--from', repository), []);
           },

@@ -68,6 +68,8 @@ export class TestCluster {
   readonly firstPort: number;
   /** The command line that is run. */
   bin = BIN;
+  /** The Node that runs it. */
+  node = process.execPath;
   /** The arguments of each command that has ended with the exit code 0. */
   readonly succeeded: (readonly string[])[] = [];
   readonly environment: NodeJS.ProcessEnv;
@@ -175,7 +177,7 @@ export class TestCluster {
 
   /** Starts `pgorbit …` in the background, for tests that interrupt it. */
   start(args: readonly string[], options: ProgramOptions = {}): Running {
-    const [file, ...before] = [...this.#runAs, process.execPath];
+    const [file, ...before] = [...this.#runAs, this.node];
     const running = startProgram(file as string, [...before, this.bin, ...args], {
       env: this.environment,
       cwd: join(this.folder, 'work'),

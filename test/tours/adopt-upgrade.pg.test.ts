@@ -6,8 +6,9 @@ import { askMember } from '../support/ask.ts';
 import type { TestCluster } from '../support/cluster.ts';
 import { runAt } from '../support/transfers.ts';
 import { UPGRADE } from '../support/major-upgrade.ts';
-import { adoptedManifest, DebianServer, needing } from '../support/old-servers.ts';
+import { adoptedManifest, DebianServer, needing, queryAt } from '../support/old-servers.ts';
 import type { Writer } from '../support/writer.ts';
+import { asOwner } from './tripwire.ts';
 import { healthy, Tour, WAIT } from './tour.ts';
 
 const tour = new Tour(
@@ -21,6 +22,12 @@ let old: DebianServer;
 let writer: Writer;
 /** How many commits were acknowledged before the upgrade began. */
 let beforeUpgrade: number;
+
+const alterWired = (action: string): Promise<unknown> =>
+  queryAt(
+    asOwner({ ...old.target, port: cluster.firstPort + 20 }),
+    `alter table wired.plain ${action}`,
+  );
 
 async function expectMajor(major: number): Promise<void> {
   expect(await healthy(cluster)).toMatchObject({ major });
@@ -55,8 +62,10 @@ step('`adopt --finish` stops the server, and takes its place', async () => {
 step(
   '`upgrade --major --rehearse` forecasts the pause, and stops nothing',
   async () => {
+    // Some releases of 18 can't take composite values over.
+    await alterWired('drop pair');
     const pids = await cluster.pids();
-    const { groups } = await cluster.must<MajorOutcome>(...UPGRADE, '--rehearse');
+    const { groups } = await tour.upgrade<MajorOutcome>(cluster, ...UPGRADE, '--rehearse');
     expect(groups[0]!.rehearsal!.pauseMs).toBeGreaterThan(0);
     await expectMajor(15);
     expect(await cluster.pids()).toEqual(pids);
@@ -68,11 +77,25 @@ step(
   '`upgrade --major` moves both servers to 18',
   async () => {
     beforeUpgrade = writer.acknowledgements.count;
-    await cluster.must(...UPGRADE);
+    await tour.upgrade(cluster, ...UPGRADE);
     await expectMajor(18);
     const owner = await cluster.uri('--user', 'blog', '--db', 'blog');
     expect(await runAt(owner, 'select user')).toEqual([['blog']]);
     await expect.poll(() => cluster.status(), WAIT).not.toHaveProperty('drift');
+  },
+  no18,
+);
+
+step(
+  'after `down` and `up`, the agent looks into tables with composite values',
+  async () => {
+    await alterWired('add pair pair');
+    await cluster.must('down');
+    const since = new Date().toISOString();
+    await cluster.must('up');
+    const owner = asOwner({ ...old.target, port: (await cluster.primary()).port });
+    const scanned = `select from pg_stat_user_tables where relname = 'plain' and last_seq_scan > '${since}'`;
+    await expect.poll(() => queryAt(owner, scanned), WAIT).toHaveLength(1);
   },
   no18,
 );

@@ -5,12 +5,14 @@ import { join } from 'node:path';
 import { expect } from 'vitest';
 import type { PlainBackup } from '../../src/jobs/stored.ts';
 import { parseLsn } from '../../src/system/lsn.ts';
+import { isRoot } from '../../src/system/paths/trust.ts';
 import { askMember, targetsIn } from '../support/ask.ts';
 import type { TestCluster } from '../support/cluster.ts';
 import { targetsOf, type Target } from '../support/connect.ts';
 import { queryAt } from '../support/old-servers.ts';
 import type { Writer } from '../support/writer.ts';
 import { healthy, Tour, WAIT } from './tour.ts';
+import { asOwner } from './tripwire.ts';
 import type { Envelope } from '../../src/model/operation.ts';
 import type { MistakeList } from '../../src/model/mistake.ts';
 
@@ -58,6 +60,8 @@ async function expectNote(note: string): Promise<void> {
 
 step('`backup keygen` makes the key with which a new cluster backs itself up', async () => {
   cluster = await tour.open({ PGORBIT_CLUSTER: 'test' });
+  // A distribution's Node gives up root in another way.
+  if (isRoot()) cluster.node = process.env['PGORBIT_NODE_20'] || cluster.node;
   await cluster.must('backup', 'keygen', join(cluster.folder, 'key'));
   await up(RARELY);
   writer = await tour.startWriter(() => targetsIn(cluster));
@@ -93,12 +97,20 @@ step('`operations --cancel` ends the backup of another command', async () => {
     .toMatchObject([{ kind: 'operation-begun' }, { kind: 'operation-failed' }]);
 });
 
-step('`undo ls` finds a dropped table at once, and `undo` brings it back', async () => {
-  await ask('drop table notes');
+step('`undo ls` finds dropped tables at once, and `undo` brings them back', async () => {
+  const owner = asOwner({
+    ...(await targetsIn(cluster))[0]!,
+    port: (await cluster.primary()).port,
+  });
+  await queryAt(owner, 'drop table wired.plain, wired.parted cascade');
   const { mistakes } = await cluster.must<MistakeList>('undo', 'ls');
-  expect(mistakes).toMatchObject([{ kind: 'drop-table', tables: ['public.notes'] }]);
+  expect(mistakes).toMatchObject([
+    { kind: 'drop-table', tables: expect.arrayContaining(['wired.plain']) },
+  ]);
   await cluster.must('undo', mistakes[0]!.id, '--yes');
-  expect(await ask(NOTE)).toBe('right');
+  expect(await queryAt(owner, 'select from wired.plain join wired.parted using (id)')).toHaveLength(
+    4,
+  );
 });
 
 step('a mistake is made after a restore point, and is archived', async () => {

@@ -1,4 +1,4 @@
-/** A tour of a sharded cluster, which grows from one datanode to two. */
+/** A tour of a sharded cluster, which grows from one datanode to two, and shrinks again. */
 import { expect } from 'vitest';
 import type { TestCluster } from '../support/cluster.ts';
 import { targetsOf } from '../support/connect.ts';
@@ -67,7 +67,7 @@ step('`rebalance` moves rows to it', async () => {
 });
 
 step('`verify` finds each row of all tables in its place', async () => {
-  expect(await cluster.must('verify')).toMatchObject({ sound: true, tables: 3, faults: [] });
+  expect(await cluster.must('verify')).toMatchObject({ sound: true, tables: 6, faults: [] });
 });
 
 step('`password --user` changes it on all nodes, which match the manifest', async () => {
@@ -78,4 +78,11 @@ step('`password --user` changes it on all nodes, which match the manifest', asyn
   await expect
     .poll(() => cluster.must('up', '--dry-run'), WAIT)
     .toMatchObject({ statements: [], drift: [] });
+});
+
+step('`remove` moves the rows of a datanode back', async () => {
+  await cluster.must('remove', 'dn2', '--yes');
+  expect(await runAt(uri, "execute direct on (dn1) 'select count(*)::int from items'")).toEqual([
+    [ROWS],
+  ]);
 });

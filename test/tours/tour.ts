@@ -1,17 +1,22 @@
 /**
  * A tour performs many commands in a row on one cluster, under a writer. The title of each step
  * names in backticks the commands that it performs, with the options that matter. The step fails
- * unless each of them has succeeded in it, and no acknowledged commit is missing afterwards.
+ * unless each of them has succeeded in it, and no acknowledged commit is missing afterwards. It also
+ * fails if an ordinary role's code has run as a superuser (tripwire.ts).
+ *
+ * RELEASE=COMMIT makes the tour with the pgorbit of that commit.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, test, vi } from 'vitest';
 import type { GroupStatus } from '../../src/model/api.ts';
 import { ROOT } from '../support/built.ts';
-import { TestCluster } from '../support/cluster.ts';
-import type { Target } from '../support/connect.ts';
+import { TestCluster, type CliResult } from '../support/cluster.ts';
+import { connectToWriter, drop, type Target } from '../support/connect.ts';
 import { endAgents } from '../support/leftovers.ts';
+import { buildRelease, install } from '../support/releases.ts';
 import { Writer } from '../support/writer.ts';
+import { expectNone, Tripwire } from './tripwire.ts';
 
 /** For expect.poll. The limit only ends a wait that is in vain, so it suits a very busy machine. */
 export const WAIT = { timeout: 150_000, interval: 200 };
@@ -52,6 +57,7 @@ export class Tour {
   readonly #clusters: TestCluster[] = [];
   readonly #whyNot: string | null;
   #writing: { writer: Writer; findTargets: () => Promise<void> } | null = null;
+  #tripwire: Tripwire | null = null;
   #hasFailed = false;
 
   /** @param whyNot why this machine can't make the tour */
@@ -71,10 +77,14 @@ export class Tour {
   async open(env: NodeJS.ProcessEnv = {}): Promise<TestCluster> {
     const cluster = await TestCluster.open({ env });
     this.#clusters.push(cluster);
+    if (process.env['RELEASE']) await install(cluster, await buildRelease(process.env['RELEASE']));
     return cluster;
   }
 
-  /** @param find is called again after each step, because members and passwords change */
+  /**
+   * The first call also lays the tripwire.
+   * @param find is called again after each step, because members and passwords change
+   */
   async startWriter(find: () => Promise<Target[]>): Promise<Writer> {
     let targets = await find();
     const writer = await Writer.start({
@@ -85,7 +95,20 @@ export class Tour {
     });
     this.#writing = { writer, findTargets: async () => void (targets = await find()) };
     await this.#checkWriter();
+    if (this.#tripwire === null) {
+      const primary = await vi.waitUntil(() => connectToWriter(targets), WAIT);
+      drop(primary);
+      this.#tripwire = new Tripwire(this.#clusters[0]!.folder);
+      await this.#tripwire.lay({ ...targets[0]!, host: primary.host, port: primary.port });
+    }
     return writer;
+  }
+
+  /** Runs a major upgrade or its rehearsal, in which only the programs that restore the schema may touch the tripwire. */
+  async upgrade<T>(cluster: TestCluster, ...args: string[]): Promise<T> {
+    const result = await cluster.cli(...args, '--json');
+    expectAnnounced(result, await this.#tripwire!.take());
+    return result.json as T;
   }
 
   /** For steps that give up commits on purpose. All of them are there when it returns. */
@@ -114,6 +137,7 @@ export class Tour {
       const omitted = namedIn(title).filter((named) => !run.some((args) => performs(args, named)));
       expect(omitted, 'commands that the step names, but has not performed').toEqual([]);
       await this.#checkWriter();
+      expectNone((await this.#tripwire?.take()) ?? []);
     });
   };
 
@@ -124,6 +148,13 @@ export class Tour {
     await expectProgress(writer);
     await expectAllCommits(writer);
   }
+}
+
+function expectAnnounced({ code, stderr }: CliResult, ran: string[]): void {
+  expect(code, `the exit code after:\n${stderr}`).toBe(0);
+  expect(stderr).toMatch(/pg_upgrade .* run as a superuser/);
+  expect(ran, 'what the temporary servers have reported').not.toEqual([]);
+  expectNone(ran.filter((line) => !/^(pg_restore|psql) /.test(line)));
 }
 
 async function expectProgress({ acknowledgements, errors }: Writer): Promise<void> {
