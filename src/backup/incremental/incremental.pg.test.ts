@@ -23,22 +23,14 @@ import { parseTarget } from '../restore/target.ts';
 import { type TakeOptions, takeBackup } from '../take.ts';
 import { TestArchiving } from '../testing/archiving.ts';
 import { restoreTo } from '../testing/restored.ts';
-import {
-  flip,
-  query,
-  scratch,
-  sourceOf,
-  startCopy,
-  takeOptions,
-  QUIET,
-} from '../testing/server.ts';
+import { flip, query, sourceOf, startCopy, takeOptions, QUIET } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { combineBackups } from './combine.ts';
 import { BLOCK_BYTES, standsFor } from './header.ts';
 import { type Generation, checkLineage, generationAt, lineageOf } from './lineage.ts';
 import { isNewPage, pageChecksum } from './page.ts';
 import { tableOf } from './visibility.ts';
-import { cleanUpIn, errorOf, errorWith } from '../../system/testing/fixtures.ts';
+import { cleanUpIn, errorOf, errorWith, temporaryFolder } from '../../system/testing/fixtures.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 import { differingFiles } from '../../engine/testing/data-files.ts';
 import { fullBuild, needingBuilds } from '../../engine/testing/full-builds.ts';
@@ -185,7 +177,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
   });
 
   async function combined(folder: SystemFolder, info: BackupInfo): Promise<string> {
-    const to = join(scratch(cleanup), 'data');
+    const to = join(temporaryFolder(), 'data');
     await combineBackups({ ...QUIET, lineage: await lineageOf(folder, info), to });
     return to;
   }
@@ -268,7 +260,7 @@ describe.skipIf(!(18 in VERSIONS))('incremental backups (need PostgreSQL 18)', (
   const peer = needingBuilds('combine into the files of pg_combinebackup', 18);
   it.skipIf(peer.skip)(`${peer.name}`, async () => {
     const parts = rounds.map(({ info }) => system.dataDir(info.label));
-    const theirs = join(scratch(cleanup), 'data');
+    const theirs = join(temporaryFolder(), 'data');
     execFileSync(join(fullBuild(18)!, 'pg_combinebackup'), ['-N', '-o', theirs, ...parts]);
     const ours = await combined(system, rounds.at(-1)!.info);
     // The manifests have the times of the files, and visibility.ts clears more bits.

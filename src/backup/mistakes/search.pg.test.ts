@@ -9,7 +9,7 @@ import { installedVersions, TestPostgres } from '../../wal/testing/postgres.ts';
 import { openRepository, type SystemFolder } from '../repository.ts';
 import { takeBackup, type TakeOptions } from '../take.ts';
 import { TestArchiving } from '../testing/archiving.ts';
-import { flip, QUIET, scratch, sourceOf, takeOptions } from '../testing/server.ts';
+import { flip, QUIET, repositoryPath, sourceOf, takeOptions } from '../testing/server.ts';
 import { findMistake, listMistakes } from './search.ts';
 import { Life } from './testing/life.ts';
 import { runOn } from './testing/run.ts';
@@ -62,7 +62,7 @@ describe.each(versions)('the search for mistakes on PostgreSQL %i', (version) =>
       },
     });
     cleanup.push(() => server.destroy());
-    const store = await openRepository(join(scratch(cleanup), 'repository'), { make: true });
+    const store = await openRepository(repositoryPath(cleanup), { make: true });
     archiving = new TestArchiving(store, () => sourceOf(server), [], version === 15 ? null : 1);
     cleanup.push(() => archiving.stop());
     await archiving.streaming();

@@ -18,7 +18,15 @@ import { TestArchiving } from '../testing/archiving.ts';
 import { lacking } from '../testing/programs.ts';
 import { COUNT, restoreTo } from '../testing/restored.ts';
 import { TestS3 } from '../testing/s3-server.ts';
-import { flip, query, scratch, sourceOf, startCopy, takeOptions } from '../testing/server.ts';
+import {
+  flip,
+  query,
+  repositoryPath,
+  scratch,
+  sourceOf,
+  startCopy,
+  takeOptions,
+} from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { Bundle } from './bundle.ts';
 import { createKey, type Key } from './key.ts';
@@ -53,7 +61,7 @@ describe('an encrypted repository', () => {
 
   beforeAll(async () => {
     key = await createKey(join(scratch(cleanup), 'backup.key'));
-    dir = join(scratch(cleanup), 'repository');
+    dir = repositoryPath(cleanup);
     const store = await openRepository(dir, { make: true, key });
     const options = await takeOptions(server, cleanup, { store, bundling: { zstd: 3 } });
     const archiving = new TestArchiving(store, () => sourceOf(server), [], 3);
@@ -280,7 +288,7 @@ describe('an interrupted backup', () => {
   ])('counts as a backup only if it is whole, whenever it is killed: %s', async (_, how, inS3) => {
     const inner = inS3
       ? (await TestS3.start(cleanup)).store()
-      : new FolderStore(join(scratch(cleanup), 'repository'));
+      : new FolderStore(repositoryPath(cleanup));
     await openRepository(inner, { make: true });
     let left = 0;
     // Like a killed process, the store changes nothing any more, not even to clean up.

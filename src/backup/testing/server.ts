@@ -4,6 +4,7 @@ import { postgresOsUser } from '../../system/os-user.ts';
 import { appendFileSync, rmSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Client } from 'pg';
+import { temporaryFolder } from '../../system/testing/fixtures.ts';
 import {
   VERSIONS,
   command,
@@ -25,6 +26,13 @@ export function scratch(cleanup: (() => unknown)[]): string {
   return dir;
 }
 
+/** A path in a folder of this user. In PostgreSQL's, root checks each name on the way to each file. */
+export const repositoryPath = (cleanup: (() => unknown)[]): string =>
+  join(
+    temporaryFolder((remove) => cleanup.push(remove)),
+    'repository',
+  );
+
 /** Options for a backup of `server` to a repository of its own, unless `more` says otherwise. */
 export async function takeOptions(
   server: TestPostgres,
@@ -32,8 +40,7 @@ export async function takeOptions(
   more: Partial<TakeOptions> = {},
 ): Promise<TakeOptions> {
   return {
-    store:
-      more.store ?? (await openRepository(join(scratch(cleanup), 'repository'), { make: true })),
+    store: more.store ?? (await openRepository(repositoryPath(cleanup), { make: true })),
     cluster: 'shop',
     clusterId: 'id',
     group: 'main',
