@@ -41,7 +41,6 @@ const PLANTS = {
   "root's folder that lay beside it": 'mv -T "$1.bystander" "$1"',
 };
 export type Plant = keyof typeof PLANTS;
-export const ALL_PLANTS = Object.keys(PLANTS) as Plant[];
 
 export class Hostile {
   /** A folder for root's PATH. Its programs note when root runs them. */

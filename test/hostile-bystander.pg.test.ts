@@ -1,0 +1,3 @@
+import { describePlant } from './support/hostile-scene.ts';
+
+describePlant("root's folder that lay beside it");

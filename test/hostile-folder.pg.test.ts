@@ -1,0 +1,3 @@
+import { describePlant } from './support/hostile-scene.ts';
+
+describePlant('a folder full of links and FIFOs');

@@ -1,0 +1,3 @@
+import { describeCutUpgrades } from './support/network-switches.ts';
+
+describeCutUpgrades(['the stop', 'storage'], ['the first rename', 'storage']);
