@@ -126,8 +126,9 @@ describe.skipIf(whyNot !== null)(`a cluster on a network volume${skipped}`, () =
     await cluster.must('stop', 'n1');
     killExporters(join(agentDir(cluster.home, 'test', 'h3'), 'exports', 'main', 'n1'));
     await writeFile(join(cluster.volume, 'test/main/n1/disk.img'), 'no XFS', { flag: 'r+' });
-    await cluster.cli('start', 'n1', '--timeout', '1s');
+    const starting = cluster.start(['start', 'n1']);
     await expect.poll(async () => (await cluster.member('n1')).error?.hint).toContain('reinit n1');
+    await starting.stop();
     await cluster.must('reinit', 'n1');
     expect(await count('n1')).toBe('1001');
     await expect.poll(images).toEqual(['n1', 'n2']);

@@ -114,9 +114,12 @@ describe.skipIf(reason !== null)(
         .poll(async () => (uri = await must(h2, 'pgorbit uri')), SOON)
         .toContain('@db2.lab:6432/');
       await must(h2, `psql '${uri}' -c 'create table t as select 1 as i'`);
-      await must(h3, 'pgorbit set work_mem=5MB --timeout 3s || test $? = 4');
+      // The change is accepted at once, and ends when h1 is back.
+      const setting = h3.run(['pgorbit', 'set', 'work_mem=5MB']);
+      await expect.poll(() => must(h2, 'pgorbit set'), SOON).toContain('5MB');
       await h1.boot();
       await must(h1, 'pgorbit agent --background');
+      expect(await setting).toMatchObject({ code: 0 });
       await healthy(h1);
       expect(await must(h1, `psql "$(pgorbit uri)" -Atc 'table t' -c 'show work_mem'`)).toBe(
         '1\n5MB',
