@@ -134,6 +134,14 @@ groups:
       expect(ownCgroup(readFileSync(`/proc/${pid}/cgroup`, 'utf8'))).toContain(`/${UNIT}`);
     });
 
+    test('a stop right after a restart still shuts PostgreSQL down', async () => {
+      await systemctl('restart', UNIT);
+      await systemctl('stop', UNIT);
+      expect((await readControlFile(data())).state).toBe('shut down');
+      await systemctl('start', UNIT);
+      await unitHasTakenOver();
+    });
+
     test('`up` starts the agent in its unit after `down`', async () => {
       await pgorbit('down');
       await pgorbit('up');

@@ -9,17 +9,21 @@ export function demoManifest(options: {
   cluster?: string;
   volumePath: string;
   hosts?: number;
+  /** For an installation that includes no PostgreSQL. */
+  anyVersion?: boolean;
 }): string {
   const hosts = Array.from({ length: Math.max(options.hosts ?? 3, 1) }, (_, i) => `h${i + 1}`);
   const members = hosts.map(
     (host, i) => `      n${i + 1}: { host: ${host}, role: ${i === 0 ? 'primary' : 'replica'} }`,
   );
+  const engine = options.anyVersion
+    ? '# Without `version`, the newest installed PostgreSQL is used.\nengine: { kind: postgres }'
+    : '# The major version of PostgreSQL. If it is not installed, the one that is included in pgorbit is used.\nengine: { kind: postgres, version: 18 }';
   return `# A cluster to try pgorbit with: one primary, ${hosts.length - 1} read-only replicas, and a single copy of the data.
 # To change it, edit this file and run \`pgorbit up\` with it again: pgorbit shows the differences, then applies them.
 cluster: ${options.cluster ?? 'demo'}
 
-# The major version of PostgreSQL. If it is not installed, the one that is included in pgorbit is used.
-engine: { kind: postgres, version: 18 }
+${engine}
 
 # Health checks for load balancers, and metrics for Prometheus. They need no login, and can change nothing.
 monitoring: true

@@ -99,6 +99,8 @@ export interface Orders {
   awaitsTransactions?: true;
   /** Present while the whole cluster is stopped. */
   isClusterStopped?: true;
+  /** Present meanwhile on local storage, if the primary's agent is known to stop that, too. */
+  awaitsPrimary?: true;
   /** Present while the group is paused. */
   pause?: Pause | undefined;
   /** Present until this member has got the data of a major upgrade. */

@@ -31,7 +31,7 @@ import type { MemberTls, Orders } from '../../members/orders.ts';
 import { clearDrill, drill } from '../../members/postgres/drill.ts';
 import { detachmentFrom } from '../../members/postgres/detachment.ts';
 import { detach } from '../../members/postgres/steps/detach.ts';
-import { ordersInRecord } from './record-orders.ts';
+import { ordersInRecord, stopsItsPrimary } from './record-orders.ts';
 import { placeOf, type Place } from '../../common/place.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
 import type { LocalMember } from '../../members/postgres/views/feed.ts';
@@ -361,6 +361,8 @@ export class HostMembers {
       goal: goalOf(member, stopped),
       ...ordersInRecord(record, member, this.#options.home),
       ...(stopped && { isClusterStopped: true }),
+      ...(stopped &&
+        stopsItsPrimary(group, record, this.#options.status()) && { awaitsPrimary: true }),
       spec: group,
       systemIdentifier: record.systemIdentifier,
       ...resolved([

@@ -1,7 +1,10 @@
-/** The part of a member's orders that follows from its group's record alone. Pure. */
+/** The part of a member's orders that follows from its group's record. Pure. */
 import { commitsAwaitReplica, upgradeToFollow } from '../../decide/group/upgrade-followers.ts';
 import type { Orders } from '../../members/orders.ts';
 import { pauseOf } from '../../members/paused.ts';
+import type { StatusDocument } from '../../model/api.ts';
+import type { GroupSpec } from '../../model/spec.ts';
+import { traitsOf } from '../../model/storage.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
 import { purposeOf } from '../../model/upgrade.ts';
 
@@ -29,3 +32,15 @@ export const ordersInRecord = (
   ...(record.operation?.kind === 'switchover' &&
     record.operation.awaitsTransactions && { awaitsTransactions: true }),
 });
+
+/** Whether the followers of a stopped cluster can expect a last checkpoint, and need it. */
+export function stopsItsPrimary(
+  spec: GroupSpec,
+  { primary, members, standbySite }: GroupRecord,
+  status: StatusDocument | null,
+): boolean {
+  const agent = status?.agents.find(({ host }) => host === members[primary ?? '']?.host);
+  return (
+    !traitsOf(spec).onVolume && !standbySite && agent !== undefined && agent.state !== 'unreachable'
+  );
+}

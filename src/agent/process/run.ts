@@ -33,6 +33,7 @@ import { hurry, takePrecedence } from '../../system/priority.ts';
 import type { ProcessId } from '../../system/proc.ts';
 import type { AgentConfig } from '../../contract/home.ts';
 import { INSTALLED, installedBuild, useProgramsIn } from '../../system/programs.ts';
+import { until } from '../../system/wait.ts';
 import { release } from '../../system/reach.ts';
 import { feedFolder } from '../../topology/lines.ts';
 import type { Log } from '../../system/log.ts';
@@ -50,6 +51,8 @@ const LINGER_MS = 3_000;
 const GIVE_UP_MS = 1_000;
 /** How long an agent may take to exit on SIGTERM. systemd sends it no SIGKILL. */
 const EXIT_MS = 10_000;
+/** How long a new agent that is told to stop may take to learn what it has to hand over. */
+const CONTACT_MS = 8_000;
 
 export interface RunOptions {
   home: string;
@@ -163,13 +166,16 @@ export async function runAgent(options: RunOptions): Promise<number> {
     if (predecessor !== null) await sleep(LINGER_MS, signal);
     if (!signal.aborted) await removeUnusedPrograms(dir, programs);
   });
+  const upAt = performance.now();
   const ending = await ended;
   log.info({ ...ending }, 'the agent ends');
   await life.stop();
-  if (ending.stopMembers && !ending.asked)
+  if (ending.stopMembers && !ending.asked) {
+    await until(() => agent.lastStatus() !== null, upAt + CONTACT_MS - performance.now(), POLL_MS);
     await handOver(stoppingHostOf(agent)).catch((err: unknown) =>
       log.warn({ err }, 'the hand-over has failed'),
     );
+  }
   await agent.stop(ending.stopMembers);
   // The notice is stored last: if the agent is killed before, the next one stops the servers.
   if (ending.notice !== undefined) {

@@ -1,5 +1,5 @@
 import { sleep } from '../../system/lifecycle.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { hasCode, PgorbitError } from '../../system/errors.ts';
 import type { Define } from '../command.ts';
 import { chooseClientGroup, chooseMember, groupAmong } from '../../decide/cluster/names.ts';
 import { findRouter } from '../../decide/cluster/routers.ts';
@@ -87,6 +87,15 @@ function logOf(cluster: Cluster, groups: GroupStatus[], wanted: string, signal: 
   return {
     whose,
     read: (part: Part) =>
-      cluster.callHost(member.host, 'GET /v1/logs', { ...whose, ...part }, { signal }),
+      cluster
+        .callHost(member.host, 'GET /v1/logs', { ...whose, ...part }, { signal })
+        .catch((cause: unknown) => {
+          if (!hasCode(cause, 'agent-unreachable')) throw cause;
+          const folder = `PGORBIT_HOME/${cluster.name}/${member.host}/members/${group.name}/${member.name}/log`;
+          throw new PgorbitError(cause.code, cause.message, {
+            hint: `run \`pgorbit up\` on that machine, or read the files in ${folder} there`,
+            cause,
+          });
+        }),
   };
 }

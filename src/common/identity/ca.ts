@@ -275,18 +275,22 @@ export function issuerOf({ ca, cert }: Identity): string | undefined {
   });
 }
 
-/**
- * Restores an Authority from its certificate and key, both PEM. The cluster's id is part of the
- * certificate's name, unless the authority is inherited.
- */
-export function authorityFrom(cert: string, key: string): Authority {
+/** Restores an Authority from its certificate and key, both PEM. */
+export const authorityFrom = (cert: string, key: string): Authority => ({
+  clusterId: clusterOfAuthority(cert),
+  cert,
+  key,
+});
+
+/** The cluster's id is part of the certificate's name, unless the authority is inherited. */
+export function clusterOfAuthority(cert: string): string {
   const name = commonName(cert);
   if (!name.startsWith(NAME_PREFIX))
     throw new PgorbitError(
       'other-cluster',
       `The certificate of "${name}" is not one of a pgorbit cluster.`,
     );
-  return { clusterId: clusterOn(cert) ?? name.slice(NAME_PREFIX.length).split(' ')[0]!, cert, key };
+  return clusterOn(cert) ?? name.slice(NAME_PREFIX.length).split(' ')[0]!;
 }
 
 /** The common name of a PEM certificate, or "". */

@@ -6,7 +6,12 @@
 import { request as httpsRequest, type RequestOptions } from 'node:https';
 import type { PeerCertificate } from 'node:tls';
 import { PgorbitError } from '../../system/errors.ts';
-import { certificatesIn, fingerprintOf, hostOfServers } from '../identity/ca.ts';
+import {
+  certificatesIn,
+  clusterOfAuthority,
+  fingerprintOf,
+  hostOfServers,
+} from '../identity/ca.ts';
 import type { Token } from '../identity/token.ts';
 import { readAnswer } from './client.ts';
 import type { Calls } from '../api/calls.ts';
@@ -19,6 +24,7 @@ type GuestCall = 'POST /v1/join' | 'POST /v1/login';
 
 /**
  * Asks the agents that the token names, one after the other, until one answers.
+ * @param check gets the cluster's id, and can refuse before the token is used
  * @throws PgorbitError `agent-unreachable` when no agent answers, `other-cluster` when an agent of
  * another cluster answers, or the error that the agent answered with
  */
@@ -26,6 +32,7 @@ export async function askAsGuest<K extends GuestCall>(
   token: Token,
   name: K,
   request: Calls[K]['request'],
+  check?: (clusterId: string) => Promise<void>,
 ): Promise<Calls[K]['answer']> {
   const failed: string[] = [];
   for (const { address, port } of token.agents) {
@@ -47,6 +54,7 @@ export async function askAsGuest<K extends GuestCall>(
           },
         );
       }
+      await check?.(clusterOfAuthority(authority));
       return (await call(
         { ...at, ca: authority, checkServerIdentity: checkAnyAgent },
         name,

@@ -131,8 +131,8 @@ async function startUnchanged(
 }
 
 /**
- * Records `text` as this machine's manifest. The result of an edit also goes into the user's own
- * file, unless the user has edited that since it was last applied.
+ * Records `text` as this machine's manifest. The result of an edit, also of one on another machine,
+ * goes into the user's own file too, unless the user has edited that since it was last applied.
  */
 export async function record(
   control: Control,
@@ -142,7 +142,10 @@ export async function record(
 ): Promise<void> {
   const { home, progress, cwd } = control;
   const applied = await readApplied(home, inForce.cluster);
-  const isEdit = manifest.edited === true && applied !== null && applied.sha256 !== sha256(text);
+  const isEdit =
+    (manifest.edited ?? manifest.copy) === true &&
+    applied !== null &&
+    applied.sha256 !== sha256(text);
   const file = isEdit ? await updateSource(applied, text) : null;
   const isCurrent = await noteApplied(home, { ...manifest, text }, inForce);
   const copy = manifestFile(home, inForce.cluster);

@@ -46,6 +46,7 @@ import { type Present, readInForce, readPresent, refuseForeign, specInForce } fr
 import { connectionWarnings } from '../../manifest/connections.ts';
 import { accessWarnings } from '../../manifest/access.ts';
 import type { ChangePlan, ChangeRequest } from '../../common/api/calls/change.ts';
+import { isUnheard } from '../../decide/cluster/health.ts';
 import { isGroupKey } from '../../model/spec.ts';
 
 /** Enough for every operation except the copying of a large database. */
@@ -88,6 +89,11 @@ export async function applyManifest(
       if (op === '-' && kind === 'host')
         for (const text of consequencesOf({ kind: 'remove-host', name }, present))
           control.progress.warn(text);
+    for (const { host } of document?.stopped === true ? (present.file?.remote ?? []) : [])
+      if (isUnheard(status!, host))
+        control.progress.warn(
+          `the agent of ${host} is not running: run \`pgorbit up\` on that machine, too`,
+        );
     const isOutdated =
       document !== null &&
       present.applied?.sha256 === sha256(manifest.text) &&

@@ -5,6 +5,7 @@ import { demoManifest } from '../../manifest/demo.ts';
 import type { ImageFs } from '../../volume/image-record.ts';
 import { volumeFacts } from '../../volume/facts.ts';
 import { chooseDriver } from '../../volume/probe.ts';
+import { isPackaged } from '../../system/home.ts';
 import { nearestFolder } from '../../system/nearest-folder.ts';
 import type { ManifestInput } from './manifest.ts';
 import { chooseImageFs, demoSize, imageObstacle } from '../../common/checks/image.ts';
@@ -21,7 +22,7 @@ export interface DemoVolume {
 const demoVolume = (home: string): string => join(home, `${DEMO}-volume`);
 
 export const demoInput = (home: string): ManifestInput => ({
-  text: demoManifest({ cluster: DEMO, volumePath: demoVolume(home) }),
+  text: demoManifest({ cluster: DEMO, volumePath: demoVolume(home), anyVersion: isPackaged() }),
   shown: "the demo's manifest",
   source: null,
   baseDir: home,

@@ -15,7 +15,7 @@ import { decodeToken } from '../../common/identity/token.ts';
 import { findPort } from '../../common/checks/ports.ts';
 import { askAsGuest } from '../../common/rpc/guest.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { adminDir, agentDir, clusterDir, joinedMark } from '../../system/home.ts';
+import { adminDir, agentDir, clusterDir, hostDir, joinedMark } from '../../system/home.ts';
 import {
   removeOwnAuthority,
   listAgents,
@@ -26,7 +26,8 @@ import {
 import { promisedPorts } from '../machine/agents.ts';
 import { withNamedCluster } from '../../common/client/cluster.ts';
 import type { Control } from '../../common/control.ts';
-import { readJson, readText, writeJson, writeWhole } from '../../common/client/files.ts';
+import { readMarker } from '../../volume/marker.ts';
+import { names, readJson, readText, writeJson, writeWhole } from '../../common/client/files.ts';
 import { FIRST_AGENT_PORT } from '../../decide/cluster/ports.ts';
 import { AGENT_CONFIG, type AgentConfig, type ClusterFile } from '../../contract/home.ts';
 
@@ -67,12 +68,17 @@ export async function joinCluster(control: Control, text: string): Promise<Joine
   await makeHostFolders(control.home, cluster, name);
   const key = await keyIn(dir);
   control.progress.step(`ask cluster ${cluster} to let host ${name} in`);
-  const answer = await askAsGuest(token, 'POST /v1/join', {
-    name,
-    secret: token.secret,
-    port,
-    request: makeRequest(name, key),
-  });
+  const answer = await askAsGuest(
+    token,
+    'POST /v1/join',
+    {
+      name,
+      secret: token.secret,
+      port,
+      request: makeRequest(name, key),
+    },
+    (id) => refuseFormerMembers(join(hostDir(control.home, cluster, name), 'members'), id),
+  );
   await writeIdentity(dir, { ca: answer.ca, cert: answer.cert, key });
   const { clusterId, agents, founders } = answer;
   await writeJson(agentConfigFile(dir), {
@@ -85,6 +91,22 @@ export async function joinCluster(control: Control, text: string): Promise<Joine
   } satisfies AgentConfig);
   control.progress.done();
   return { cluster, agent: { host: name, address, port } };
+}
+
+/** `destroy` leaves the members of other machines. Their promises would bind a new cluster's members. */
+async function refuseFormerMembers(top: string, clusterId: string): Promise<void> {
+  for (const group of await names(top))
+    for (const member of await names(join(top, group))) {
+      const marker = await readMarker(join(top, group, member, 'storage')).catch(() => null);
+      if (marker !== null && marker.clusterId !== clusterId)
+        throw new PgorbitError(
+          'other-cluster',
+          `${top} has the data of another cluster (${marker.cluster}, id ${marker.clusterId})`,
+          {
+            hint: 'if that cluster has been destroyed, delete this folder or move it away, and run the same command again',
+          },
+        );
+    }
 }
 
 /**

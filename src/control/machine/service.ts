@@ -24,7 +24,7 @@ import {
   systemctl,
   unitName,
 } from '../../common/process/systemd.ts';
-import { ENABLE_LINGER } from '../../system/linger.ts';
+import { ENABLE_LINGER, loginFacts } from '../../system/linger.ts';
 import { run } from '../../system/programs.ts';
 import { renderUnit, type UnitFacts } from './systemd-unit.ts';
 import { unitPath } from './unit-path.ts';
@@ -121,7 +121,7 @@ export async function enableServices(
   manager: Manager,
   agents: readonly AgentConfig[],
 ): Promise<void> {
-  if (manager === '--user')
+  if (manager === '--user' && (await loginFacts())?.lingers !== true)
     await run('loginctl', ['--no-ask-password', 'enable-linger']).catch(() =>
       progress.warn(
         `the units stop at your logout, and do not start at boot, until root runs \`${ENABLE_LINGER} ${process.getuid?.()}\``,

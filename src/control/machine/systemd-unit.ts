@@ -27,6 +27,8 @@ export interface UnitFacts {
 }
 
 const LONGEST_NAME = 255;
+/** Waits until the main process catches SIGUSR2, which is bit 11 of this mask: proc(5). */
+const AWAIT_HANDLER = `while [ "$MAINPID" ] && grep -qs '^SigCgt:.*[0-7]..$' /proc/$MAINPID/status; do sleep 0.1; done`;
 
 export function renderUnit(facts: UnitFacts): string {
   const { cluster, host, needs, environment, user, logFile, askedToEnd, wantedBy } = facts;
@@ -64,6 +66,8 @@ KillMode=process
 KillSignal=${facts.haltSignal}
 RestartKillSignal=SIGTERM
 SendSIGKILL=no
+# An agent that is still loading would die of the signal, and leave PostgreSQL running.
+ExecStop=/bin/sh -c ${argument(AWAIT_HANDLER)}
 TimeoutStopSec=150
 # The agent makes a cgroup for each PostgreSQL.
 Delegate=yes

@@ -1,6 +1,7 @@
 /** Shuts a member's server down. */
 import type { ServerChild } from '../../../engine/children.ts';
 import type { Postmaster } from '../../../engine/postmaster.ts';
+import { until } from '../../../system/wait.ts';
 import { mayKeepWriting } from '../may-write.ts';
 import type { Member } from '../member.ts';
 import { isSuspended, ShutdownWatch, STANDSTILL_MS, STUCK_MS } from '../shutdown-watch.ts';
@@ -10,6 +11,10 @@ import { awaitClients } from './drain.ts';
 const CONSUMERS_MS = 3_000;
 /** How often a shutdown that takes long is judged. */
 const LOOK_MS = 250;
+/** How long a replica of a stopped cluster waits for the shutdown of its primary. */
+const PRIMARY_STOP_MS = 30_000;
+const STREAM_POLL_MS = 50;
+const ANSWER_MS = 3_000;
 /** How many processes an event names. */
 const NAMED = 5;
 /** A postmaster that hangs does not pass an immediate shutdown on, so its processes are killed. */
@@ -42,6 +47,10 @@ export async function stopServer(
     environment.machine.activityOf(postmaster.id.pid)?.state === 'stopped'
   )
     return stopServer(member, 'immediate', signal);
+  if (mode === 'fast' && member.orders.awaitsPrimary && member.observation?.inRecovery === true) {
+    await awaitEndOfStream(member, signal);
+    if (signal?.aborted === true) return false;
+  }
   // Somebody may just have changed settings, and the next start may need the former ones.
   if (mode === 'fast' && settings.value !== null) {
     await settings.read(member.sql(), environment.secrets.superuser);
@@ -68,6 +77,19 @@ export async function stopServer(
   return machine.withRoom(member.place.dir, CHECKPOINT_BYTES, () =>
     stopFast(member, postmaster, within, signal),
   );
+}
+
+/** A replica that stopped before its primary would lack the last WAL if it had to take over later. */
+async function awaitEndOfStream(member: Member, signal?: AbortSignal): Promise<void> {
+  const streaming = "select from pg_catalog.pg_stat_wal_receiver where status = 'streaming'";
+  const hasEnded = async (): Promise<boolean> => {
+    const rows = await member
+      .sql()
+      .query(streaming, [], { timeoutMs: ANSWER_MS })
+      .catch(() => []);
+    return rows.length === 0;
+  };
+  await until(hasEnded, PRIMARY_STOP_MS, STREAM_POLL_MS, signal);
 }
 
 /**
