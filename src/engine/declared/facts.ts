@@ -17,20 +17,28 @@ export interface RoleFacts {
   members: string[];
 }
 
+/** Who has given the role of `read` or `write` a privilege on a table or on one of its columns. */
+export interface TableGrants {
+  /** Quoted. */
+  name: string;
+  /** Whether the table's owner has. */
+  isOpen: boolean;
+  otherGrantors: string[];
+}
+
 /** What the role of `read` or `write` has in a database. */
 export interface AccessFacts {
   /** The objects on which it lacks a privilege, with quoted names. */
   lacking: { kind: ObjectKind; name: string }[];
-  /** The private tables of undos on which it has a privilege. */
-  exposed: { name: string }[];
-  /** Whose future objects it gets. */
-  defaults: { kind: ObjectKind; creator: string }[];
+  /** The private tables of undos. */
+  undos: TableGrants[];
+  /** Whose future objects it gets, in one schema or in all. */
+  defaults: { kind: ObjectKind; creator: string; schema: string | null }[];
 }
 
 /** What `read` leaves out, besides the tables of extensions and undos. */
 export interface Closed {
-  /** With quoted names. `isOpen`: its owner has given the role a privilege on it. */
-  tables: { name: string; isExcepted: boolean; isOpen: boolean }[];
+  tables: (TableGrants & { isExcepted: boolean })[];
   /** A table with row security that is partitioned or has children, and so may get more. */
   parent: string | null;
   /** The names in `read_except` that no table has. */
@@ -121,10 +129,17 @@ select kind, name from (
   where relkind in ('r', 'p', 'v', 'm', 'f', 'S') and ${isOfNoExtension('c')} and not ${isPrivate('c')}
 ) as objects(kind, name, acl) where not ${IS_GRANTED} order by name`;
 
-const EXPOSED = `
-select format('%s.%I', relnamespace::regnamespace, relname) as name from pg_class c
-where ${hasGivenName('c')} and ${isPrivate('c')} and relpersistence <> 't' and exists (
-  select from aclexplode(relacl) join pg_roles r on r.oid = grantee where rolname::text = $1 and grantor = relowner)
+/** The columns of TableGrants for the role $1, without the name. */
+const grantsOn = (table: string): string => `lateral (
+  select count(*) filter (where grantor = relowner) > 0 as "isOpen",
+    coalesce(array_agg(distinct pg_get_userbyid(grantor)::text) filter (where grantor <> relowner), '{}') as "otherGrantors"
+  from (select relacl union all select attacl from pg_attribute where attrelid = ${table}.oid and not attisdropped) as lists(acl),
+    aclexplode(acl)
+  where grantee = (select oid from pg_roles where rolname::text = $1)) as grants`;
+
+const UNDOS = `
+select format('%s.%I', relnamespace::regnamespace, relname) as name, grants.* from pg_class c, ${grantsOn('c')}
+where ${hasGivenName('c')} and ${isPrivate('c')} and relpersistence <> 't'
 order by name`;
 
 /**
@@ -147,9 +162,8 @@ with recursive tables as (
   select oid from tables where relrowsecurity
   union select inhrelid from pg_inherits join secured on oid = inhparent
 ), closed as (
-  select name, e.oid is not null as "isExcepted", exists (select from aclexplode(relacl)
-    join pg_roles r on r.oid = grantee where rolname::text = $1 and grantor = relowner) as "isOpen"
-  from tables t left join excepted e on e.oid = t.oid left join secured s on s.oid = t.oid
+  select name, e.oid is not null as "isExcepted", grants.*
+  from tables t left join excepted e on e.oid = t.oid left join secured s on s.oid = t.oid, ${grantsOn('t')}
   where e.oid is not null or (s.oid is not null and not relrowsecurity)
 )
 select (select coalesce(json_agg(closed order by name), '[]') from closed) as tables,
@@ -158,11 +172,11 @@ select (select coalesce(json_agg(closed order by name), '[]') from closed) as ta
   array(select given from named where oid is null) as unknown`;
 
 const DEFAULTS = `
-select kind, creator from (
+select kind, creator, schema from (
   select case defaclobjtype when 'n' then 'schema' when 'r' then 'table' when 'S' then 'sequence' end,
-    pg_get_userbyid(defaclrole)::text, defaclacl
-  from pg_default_acl where defaclnamespace = 0
-) as defaults(kind, creator, acl) where ${IS_GRANTED}`;
+    pg_get_userbyid(defaclrole)::text, nspname::text, defaclacl
+  from pg_default_acl left join pg_namespace n on n.oid = defaclnamespace
+) as defaults(kind, creator, schema, acl) where ${IS_GRANTED}`;
 
 export const readRoles = (sql: Sql, names: readonly string[]): Promise<RoleFacts[]> =>
   sql.query<RoleFacts>(ROLES, [names], PATIENT);
@@ -199,7 +213,7 @@ async function readContents(sql: Sql, spec: DatabaseSpec): Promise<Contents> {
     const values = [accessRole(access, spec.name), JSON.stringify(PRIVILEGES[access])];
     contents.access[access] = {
       lacking: await sql.query(LACKING, values, PATIENT),
-      exposed: await sql.query(EXPOSED, values.slice(0, 1), PATIENT),
+      undos: await sql.query(UNDOS, values.slice(0, 1), PATIENT),
       defaults: await sql.query(DEFAULTS, values, PATIENT),
     };
   }

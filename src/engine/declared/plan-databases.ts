@@ -3,7 +3,7 @@ import type { DatabaseSpec } from '../../model/declared.ts';
 import { AGENT_ROLE } from '../../wire/own-settings.ts';
 import { quoteIdent } from '../quote.ts';
 import { type Access, ACCESSES, accessRole, OBJECT_KINDS, PRIVILEGES } from './access.ts';
-import type { AccessFacts, Contents, DatabaseFacts } from './facts.ts';
+import type { AccessFacts, Contents, DatabaseFacts, TableGrants } from './facts.ts';
 import {
   type Finding,
   type Findings,
@@ -20,7 +20,7 @@ const OBJECTS_PER_GRANT = 200;
 
 const NO_ACCESS: AccessFacts = {
   lacking: [{ kind: 'schema', name: 'public' }],
-  exposed: [],
+  undos: [],
   defaults: [],
 };
 const EMPTY: Contents = { extensions: ['plpgsql'], creators: [], foreignCode: null, access: {} };
@@ -145,8 +145,9 @@ function* planGrants(subject: Subject, access: Access): Findings {
     yield shared(`GRANT CONNECT ON DATABASE ${quoteIdent(spec.name)} TO ${role}`, lacks('itself'));
   if (access === 'write' && contents.creators?.includes(name) === false)
     yield inside('GRANT CREATE ON SCHEMA public', lacks('schema public'));
-  const { lacking, exposed, defaults } = contents.access[access] ?? NO_ACCESS;
-  for (const table of exposed)
+  const { lacking, undos, defaults } = contents.access[access] ?? NO_ACCESS;
+  yield* warnOfOtherGrantors(spec.name, access, undos);
+  for (const table of undos.filter(({ isOpen }) => isOpen))
     yield {
       database: spec.name,
       sql: `REVOKE ALL ON TABLE ${table.name} FROM ${role} CASCADE`,
@@ -157,7 +158,9 @@ function* planGrants(subject: Subject, access: Access): Findings {
   for (const kind of OBJECT_KINDS) {
     const grant = `GRANT ${PRIVILEGES[access][kind].join(', ')} ON ${kind.toUpperCase()}`;
     for (const creator of kind === 'table' && !limits.coversFuture ? [] : creators)
-      if (!defaults.some((one) => one.kind === kind && one.creator === creator))
+      if (
+        !defaults.some((one) => one.kind === kind && one.creator === creator && one.schema === null)
+      )
         yield inside(
           `ALTER DEFAULT PRIVILEGES FOR ROLE ${quoteIdent(creator)} ${grant}S`,
           lacks(
@@ -194,11 +197,11 @@ function* planClosed({
   const isOld = before !== undefined && before.read.length > 0;
   const wasExcepted = isOld && readExcept.every((name) => before.readExcept?.includes(name));
   const coversFuture = parent === null && readExcept.length === 0;
-  for (const { kind, creator } of contents.access.read?.defaults ?? [])
+  for (const { kind, creator, schema } of contents.access.read?.defaults ?? [])
     if (kind === 'table' && !coversFuture)
       yield {
         database,
-        sql: `ALTER DEFAULT PRIVILEGES FOR ROLE ${quoteIdent(creator)} REVOKE ALL ON TABLES FROM ${role}`,
+        sql: `ALTER DEFAULT PRIVILEGES FOR ROLE ${quoteIdent(creator)}${schema === null ? '' : ` IN SCHEMA ${quoteIdent(schema)}`} REVOKE ALL ON TABLES FROM ${role}`,
         drift:
           parent === null
             ? drift(wasExcepted, 'opens all new tables to `read` at once, despite `read_except`')
@@ -222,6 +225,7 @@ function* planClosed({
         ),
       };
   }
+  yield* warnOfOtherGrantors(database, 'read', tables);
   // The table that is meant may be misspelt or renamed. A datanode need not have every table.
   const unknown = named(visible.databases, database)?.contents?.closed?.unknown ?? [];
   for (const name of unknown)
@@ -230,6 +234,21 @@ function* planClosed({
     };
   const closed = new Set(tables.map(({ name }) => name));
   return { covers: (table) => unknown.length === 0 && !closed.has(table), coversFuture };
+}
+
+/** A superuser revokes only as the owner. Taking the grant option would also hit other roles. */
+function* warnOfOtherGrantors(
+  database: string,
+  access: Access,
+  closed: readonly TableGrants[],
+): Findings {
+  const role = quoteIdent(accessRole(access, database));
+  for (const grantor of new Set(closed.flatMap((one) => one.otherGrantors))) {
+    const names = closed.flatMap((one) => (one.otherGrantors.includes(grantor) ? one.name : []));
+    yield {
+      warning: `database ${quoteIdent(database)} opens ${inShort(names)} to \`${access}\` by a grant of role ${quoteIdent(grantor)}, which \`pgorbit up\` cannot revoke: as that role, revoke it from ${role}`,
+    };
+  }
 }
 
 function* inBatches(names: readonly string[]): Generator<string> {

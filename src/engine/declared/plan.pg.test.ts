@@ -154,6 +154,41 @@ describe.each(installedVersions())('PostgreSQL %i', (version) => {
     expect(await readable('firm', 'analyst')).toBe(`${everything} z`);
   });
 
+  it('finds grants on columns, by other grantors and for the new tables of one schema', async () => {
+    const declared = declare({
+      name: 'mt',
+      owner: 'lord',
+      read: ['guest'],
+      write: ['wr'],
+      readExcept: ['sec'],
+    });
+    const change = (text: string): Promise<unknown> => run('mt', text, 'lord');
+    await apply(declared);
+    await change(`create table sec (s text, gone text); grant select (s, gone) on sec to pgorbit_read_mt;
+      alter table sec drop gone`);
+    expect((await apply(declared, declared)).join()).toContain('opens public.sec');
+    await expect(run('mt', 'select s from sec', 'guest')).rejects.toThrow('denied');
+
+    await change(
+      'alter default privileges in schema public grant select on tables to pgorbit_read_mt',
+    );
+    expect((await apply(declared, declared)).join()).toContain('opens all new tables');
+    await change(
+      'drop table sec; create table sec (s text); grant select on sec to wr with grant option',
+    );
+    expect(await readable('mt', 'guest')).toBe('');
+
+    for (const privilege of ['select', 'select (s)']) {
+      await run('mt', `grant ${privilege} on sec to pgorbit_read_mt`, 'wr');
+      expect(await plan(declared, declared)).toMatchObject({
+        steps: [],
+        warnings: [expect.stringContaining('opens public.sec to `read` by a grant of role "wr"')],
+      });
+      await run('mt', `revoke ${privilege} on sec from pgorbit_read_mt`, 'wr');
+      expect((await plan(declared, declared)).warnings).toEqual([]);
+    }
+  });
+
   it('sets and resets only the declared settings', async () => {
     await run('postgres', "create role tuned; alter role tuned set work_mem = '5MB'");
     const tuned = (settings: Record<string, string>): Declared => ({

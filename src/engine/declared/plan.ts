@@ -46,7 +46,9 @@ export function planDeclared({ nodes, stored, ...rest }: PlanInput): Plan {
   const obstacles = findings.flatMap((one) => ('obstacle' in one ? one.obstacle : []));
   return {
     steps: findings.filter((one) => 'sql' in one),
-    warnings: [...new Set(findings.flatMap((one) => ('warning' in one ? one.warning : [])))],
+    warnings: [...new Set(findings.flatMap((one) => ('warning' in one ? one.warning : [])))].map(
+      printable,
+    ),
     obstacles: [...new Map(obstacles.map((one) => [one.message, one])).values()],
     passwords,
     creates: databases.map(({ name }) => name).filter((one) => !named(first.facts.databases, one)),
