@@ -33,7 +33,7 @@ export async function withViewRights(
       const { view, table } = part.through!;
       const refusal = notSupported(
         `view "${view.name}" cannot read table "${table.name}" with the rights of its owner`,
-        'Give the view the owner of the table, or the option security_invoker.',
+        'Give the view an owner to whom row security does not apply, or the option security_invoker.',
       );
       if (right === 'none') throw refusal;
       const withRights = new Map<string, string>();
