@@ -40,7 +40,9 @@ groups:
     cluster,
     `create function key(int) returns int immutable language plpgsql as 'begin return $1; end';
      create table t as select generate_series(1, 100) as a;
-     create index t_key on t (public.key(a))`,
+     create index t_key on t (public.key(a));
+     create role app; create function other(int) returns int immutable return $1; alter function other owner to app;
+     create table u (a int); create index u_other on u (public.other(a))`,
   );
   await cluster.must('backup');
 });
@@ -105,7 +107,9 @@ test('finds a corrupt index and a failing query in the WAL after the backup, wit
       {
         name: 'amcheck of postgres',
         ok: false,
-        message: expect.stringMatching(/^index public.t_key: .* lacks matching index tuple[^;]*$/),
+        message: expect.stringMatching(
+          /^index public.t_key: .* lacks matching index tuple[^;]*; not checked, .*: public.u_other$/,
+        ),
       },
       { name: 'amcheck of template1', ok: true },
       { name: queries[0], ok: true },

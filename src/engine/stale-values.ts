@@ -6,6 +6,7 @@
 import { errnoOf } from '../system/errors.ts';
 import { firstOf } from '../system/first-of.ts';
 import { CONFINED } from './confined.ts';
+import { foreignAuthorOf } from './foreign-code.ts';
 import { inEachDatabase } from './each-database.ts';
 import type { Sql } from './sql.ts';
 import { CONTAINED_TYPES } from './upgrade/survey.ts';
@@ -63,13 +64,13 @@ function versioned(type: string): string {
  */
 const sampleOf = ({ table, column, composites }: Column): string => `
   set local lock_timeout = '2s'; set local session_replication_role = replica; set local constraint_exclusion = off;
-  set local pgorbit.path = 'pg_catalog, pg_temp';
+  set local jit = off; set local pgorbit.path = 'pg_catalog, pg_temp';
   create extension if not exists plpgsql; ${CONFINED};
   create view pg_temp.stored as select ${column} as value from only ${table};
   create table pg_temp.found ();
   do $$ declare owner text; begin
     -- The names may mean something else by now, and byteasend() would take a number for an address.
-    select pg_get_userbyid(relowner) into owner from pg_rewrite r
+    select coalesce(${foreignAuthorOf('c.oid')}, pg_get_userbyid(relowner)) into owner from pg_rewrite r
       join pg_depend on (classid, objid) = (r.tableoid, r.oid) join pg_class c on (refclassid, refobjid) = (c.tableoid, c.oid)
       join pg_attribute on (attrelid, attnum) = (c.oid, refobjsubid)
       where ev_class = 'pg_temp.stored'::regclass and relkind in ('r', 'm') and attlen = -1;

@@ -3,9 +3,11 @@
  * `pg_amcheck --all --heapallindexed`. The embedded PostgreSQL lacks that program.
  */
 import { DatabaseError } from 'pg';
+import { foreignAuthorOf } from '../../engine/foreign-code.ts';
 import type { Sql } from '../../engine/sql.ts';
 import type { CheckResult } from '../../model/report.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
+import { firstOf } from '../../system/first-of.ts';
 import type { Copy } from './copy.ts';
 import { inEachDatabase, PATIENT } from './cut-off.ts';
 import { withoutTriggers } from '../../engine/event-triggers.ts';
@@ -22,10 +24,13 @@ interface Relation {
   name: string;
   index: boolean;
   bytes: number;
+  /** The check of an index evaluates its expressions with the rights of its table's owner. */
+  isUnsafe: boolean;
 }
 
 const RELATIONS = `
-  select c.oid, c.oid::regclass::text as name, c.relkind = 'i' as index, coalesce(pg_relation_size(c.oid), 0)::float8 as bytes
+  select c.oid, c.oid::regclass::text as name, c.relkind = 'i' as index, coalesce(pg_relation_size(c.oid), 0)::float8 as bytes,
+    case when coalesce(i.indexprs, i.indpred) is null then false else ${foreignAuthorOf('i.indrelid')} is not null end as "isUnsafe"
   from pg_class c join pg_am a on a.oid = c.relam left join pg_index i on i.indexrelid = c.oid
   where c.relpersistence <> 't' and (not c.relisshared or current_database() = 'postgres')
     and (c.relkind in ('r', 'm', 't') and a.amname = 'heap'
@@ -49,7 +54,9 @@ export async function amcheck(
     signal.addEventListener('abort', abort);
     try {
       const schema = await install(sql);
-      const relations = await sql.query<Relation>(RELATIONS, [], PATIENT);
+      await sql.query('set jit = off');
+      const all = await sql.query<Relation>(RELATIONS, [], PATIENT);
+      const relations = all.filter(({ isUnsafe }) => !isUnsafe);
       const total = relations.reduce((sum, { bytes }) => sum + bytes, 0);
       const faults: string[] = [];
       let done = 0;
@@ -61,7 +68,11 @@ export async function amcheck(
         done += relation.bytes;
       }
       const name = `amcheck of ${database}`;
-      results.push({ name, ok: faults.length === 0, message: describe(relations, faults) });
+      results.push({
+        name,
+        ok: faults.length === 0,
+        message: describe(relations, faults) + describeSkipped(all),
+      });
     } finally {
       signal.removeEventListener('abort', abort);
     }
@@ -74,6 +85,13 @@ function describe(relations: readonly Relation[], faults: readonly string[]): st
   if (faults.length === 0) return `${relations.length - indexes} tables, ${indexes} indexes`;
   const more = faults.length > NAMED ? [`and ${faults.length - NAMED} more`] : [];
   return [...faults.slice(0, NAMED), ...more].join('; ');
+}
+
+function describeSkipped(relations: readonly Relation[]): string {
+  const names = relations.flatMap(({ name, isUnsafe }) => (isUnsafe ? name : []));
+  return names.length === 0
+    ? ''
+    : `; not checked, because an ordinary role's code could run as a superuser: ${firstOf(names, NAMED)}`;
 }
 
 /** @returns the quoted name of the schema that has the extension's current functions */

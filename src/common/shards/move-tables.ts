@@ -57,7 +57,7 @@ export async function moveTables(
           'operation-failed',
           `table ${table} of database ${database} could not be moved: ${(cause as Error).message}`,
           {
-            hint: `no row is lost; repeat the command to continue with this table, or let its owner run: ${statementOf(move)}`,
+            hint: `no row is lost; repeat the command to continue with this table, or run this as its owner, or as a superuser who trusts the owner: ${statementOf(move)}`,
             cause,
           },
         );

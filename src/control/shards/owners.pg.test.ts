@@ -136,6 +136,22 @@ describe.each([15, 18])('PostgreSQL %i', (version) => {
     expect((await rows())[0]![1]).toEqual([...before[0]![1], '(14,1)']);
   });
 
+  test.each([
+    ['own_function', "trip('inherited') = 0"],
+    ['own_query', "query_to_xml('select public.trip(''query'')', true, true, '') is not null"],
+  ])(
+    "a superuser's partition of %s is not moved until it has another owner",
+    async (name, check) => {
+      await app.query(
+        `create table ${name} (id int check (${check})) partition by list (id) distribute by modulo (id) to node (dn1)`,
+      );
+      await admin.query(`create table ${name}_all partition of ${name} default`);
+      await expect(move(name, 'dn2')).rejects.toThrow('could run code of role app');
+      await admin.query(`alter table ${name}_all owner to app`);
+      await move(name, 'dn2');
+    },
+  );
+
   test("a superuser's foreign key to such a table leaves the move to a person", async () => {
     await admin.query('create table audit (id int references orders) distribute by modulo (id)');
     await expect(move('orders', 'dn2')).rejects.toThrow('could run code of role app');

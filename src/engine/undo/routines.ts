@@ -3,6 +3,7 @@
  * overloaded routine can be a better match.
  */
 import { CONFINED } from '../confined.ts';
+import { foreignAuthorOf } from '../foreign-code.ts';
 import { untrustedPlanningCode } from '../privileged.ts';
 import { quoteLiteral } from '../quote.ts';
 import { MEANING_ROUTINES } from './meaning.ts';
@@ -61,7 +62,24 @@ begin
   end if;
 end $$`;
 
-export const ROUTINES = [MEANING_ROUTINES, CONFINED, SET_ACL, IS_TAKEN, REQUIRE_SAFE_KEY].join(';');
+/** REFRESH runs the query of a materialized view with the rights of its owner. */
+const REQUIRE_SAFE_VIEW = `
+create procedure pg_temp.require_safe_view(stored text) language plpgsql as $$
+declare culprit text := ${foreignAuthorOf('stored::regclass')};
+begin
+  if culprit is not null then
+    raise 'it could run code of role % as a superuser. If you trust that role, run: refresh materialized view %', culprit, stored;
+  end if;
+end $$`;
+
+export const ROUTINES = [
+  MEANING_ROUTINES,
+  CONFINED,
+  SET_ACL,
+  IS_TAKEN,
+  REQUIRE_SAFE_KEY,
+  REQUIRE_SAFE_VIEW,
+].join(';');
 
 /** A privilege, the kind of an object, and its name as in SQL. */
 export type Loan = [privilege: string, kind: string, name: string];

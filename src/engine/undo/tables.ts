@@ -19,6 +19,7 @@ import { followObjects, followSchemas, followShared, yieldNames } from './rename
 import { ROUTINES } from './routines.ts';
 import { oidArray, type Progress, type Session, type Sides } from './session.ts';
 import { stepsFor } from './steps.ts';
+import { reassignUnsafeTables } from './superusers-tables.ts';
 
 type Missing = Undone['missing'];
 
@@ -170,6 +171,7 @@ export async function bringTablesBack(
         name: titleOf(one),
         reason: 'it was dropped too, but belongs to no returning table',
       });
+  missing.push(...(await reassignUnsafeTables(copy, objects)));
   const rebuild = new Rebuild(sides, await stepsFor(sides, objects), progress);
   progress.onStep('copy the tables into the primary');
   await rebuild.build();

@@ -185,6 +185,29 @@ function surroundings(scenes: Scenes): void {
     expect(await owned.rows('t_before_1_3000a28')).toEqual(['(1,{1},2)']);
   });
 
+  const mixed = scenes.add(
+    'mixed',
+    `grant create on schema public to app; set test.setup = on; set role app;
+    create function f(n int) returns int immutable language plpgsql as $$ begin
+      if current_user <> 'app' and current_setting('test.setup', true) is null then raise 'runs as %', current_user; end if;
+      return n;
+    end $$;
+    create table t (n int check (f(n) > 0)) partition by list (n); create index on t (f(n)); create view v as select f(n) from t;
+    reset role; create table t1 partition of t default; insert into t values (1);
+    create materialized view m as table v; create table own (n int check (f(n) > 0)); insert into own values (1)`,
+  );
+  test("a superuser's relations do not run an ordinary role's code", async () => {
+    const mistake = await mixed.mistake('drop table t cascade', ['drop-table', 't']);
+    const reason = expect.stringContaining('could run code of role app');
+    expect((await mixed.undo(mistake)).missing).toEqual([
+      { name: 'the owner postgres of table public.t1', reason },
+      { name: 'the rows of materialized view public.m', reason },
+    ]);
+    expect(await mixed.rows('t')).toEqual(['(1)']);
+    const other = await mixed.mistake('drop table own', ['drop-table', 'own']);
+    await expect(mixed.undo(other)).rejects.toThrow('could run code of role app');
+  });
+
   for (const encoding of ['LATIN1', 'SQL_ASCII']) {
     const odd = scenes.add(
       encoding,

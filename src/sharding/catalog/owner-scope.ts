@@ -5,6 +5,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { confinedRoutines } from '../../engine/confined.ts';
+import { foreignAuthorOf } from '../../engine/foreign-code.ts';
 import { quoteLiteral } from '../../engine/quote.ts';
 import { OWN_STATEMENT } from './proofs.ts';
 
@@ -25,11 +26,16 @@ export class OwnerScope {
   open(): string {
     return `set local search_path = pg_catalog, pg_temp; set local allow_system_table_mods = on; set local client_min_messages = warning;
       ${confinedRoutines(this.name(''), 'whole')};
-      create procedure ${this.name('as_owner')}(relation regclass, referenced oid[], statement text) language plpgsql as $$
+      create procedure ${this.name('as_owner')}(relation regclass, referenced oid[], statement text) language plpgsql set jit = off as $$
       declare
         owner text := (select pg_get_userbyid(relowner) from pg_class where oid = relation);
         loans text := (${LOANS});
+        culprit text := ${foreignAuthorOf('relation')};
       begin
+        if culprit is not null then
+          raise insufficient_privilege using message = format(
+            'table %s belongs to a superuser, and could run code of role %I with these rights: give the table to an ordinary role', relation, culprit);
+        end if;
         call ${this.name('as_role')}(owner, statement, loans);
       end $$`;
   }

@@ -152,7 +152,7 @@ const RECIPES: Omit<Recipe, 'catalog'>[] = [
   // REFRESH and ANALYZE take on the owner's role by themselves.
   {
     where: "relkind = 'm' and relispopulated",
-    sql: "format('set local row_security = on; refresh materialized view %1$s; analyze %1$s; set local row_security = off', o.identity)",
+    sql: "format('call pg_temp.require_safe_view(%1$L); set local row_security = on; refresh materialized view %1$s; analyze %1$s; set local row_security = off', o.identity)",
     phase: "'fill'",
     inert: 'true',
     optional: "'the rows'",

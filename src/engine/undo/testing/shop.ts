@@ -79,7 +79,7 @@ alter table hashed owner to app; alter table hashed_0 owner to app; insert into 
 create table kept.base (a int not null default 1 check (a > 0));
 create table second (b int); alter table second replica identity full;
 create table child (c int, b int) inherits (second, kept.base); insert into child values (1, 2, 3);
-create table typed of pair; create table empty (); insert into empty default values;
+create table typed of pair; alter table typed owner to app; create table empty (); insert into empty default values;
 
 create table kept.notes ("order" bigint references "Or""ders", id int, kind text, foreign key (id, kind) references events);
 insert into kept.notes values (5, 2, 'a'); alter table kept.notes owner to app;
@@ -89,6 +89,7 @@ create view kept.grouped with (security_barrier) as select id, n from "Or""ders"
 create view kept.checked as select id, n from "Or""ders" where n > 0 with local check option;
 alter view kept.checked alter n set default 3; alter view kept.checked owner to other;
 create materialized view kept.counted as select count(*) from kept.grouped, events; create index on kept.counted (count);
+grant select on kept.grouped, events to app; alter materialized view kept.counted owner to app;
 create function kept.newest() returns setof "Or""ders" language sql as 'select * from "店 s"."Or""ders"';
 alter default privileges in schema "店 s" grant select on tables to reader;
 ${['tables', 'sequences', 'functions', 'types', 'schemas'].map((kind) => `alter default privileges grant all on ${kind} to other; alter default privileges for role app grant all on ${kind} to other;`).join('\n')}
