@@ -41,6 +41,6 @@ try {
     { err: error, ...(error instanceof PgorbitError ? { hint: error.hint } : {}) },
     'the agent could not start',
   );
-  journal?.({ level: 'error', kind: 'agent-failed', message: toReport(error).message });
+  journal?.('error', `the agent could not start: ${toReport(error).message}`);
   process.exit(1);
 }

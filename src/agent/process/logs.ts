@@ -20,7 +20,7 @@ export const openEvents = (
     onError,
     onEvent: ({ level, kind, group, member, message }) => {
       log[level === 'warning' ? 'warn' : level]({ kind, group, member }, message);
-      journal?.({ level, kind, message });
+      journal?.(level, `${kind}: ${message}`);
     },
   });
 

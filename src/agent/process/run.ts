@@ -100,7 +100,7 @@ export async function runAgent(options: RunOptions): Promise<number> {
   const dismissed = await dismissalOf({ home, cluster, host });
   if (dismissed !== null) {
     log.error({ hint: dismissed.hint }, dismissed.message);
-    journal?.({ level: 'error', kind: dismissed.code, message: dismissed.message });
+    journal?.('error', dismissed.message);
     return ASKED_TO_END;
   }
   const user = await postgresOsUser();
@@ -154,7 +154,7 @@ export async function runAgent(options: RunOptions): Promise<number> {
   log.info({ port, build, predecessor, priority }, 'the agent is up');
   const life = new Lifecycle((error, what) => log.warn({ err: error, what }, 'a task failed'));
   const started = `pgorbit ${RELEASE} runs host ${host} of cluster ${cluster}, and logs to ${dir}/agent.log`;
-  journal?.({ level: 'info', kind: 'agent-started', message: started });
+  journal?.('info', started);
   if (isInUnit()) life.run('moving processes into the unit', () => gatherProcesses(dir));
   life.run('restoring the priority', async (signal) => {
     await sleep(HURRY_MS, signal);

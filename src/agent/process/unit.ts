@@ -9,7 +9,7 @@ import { printable } from '../../system/printable.ts';
 import { resetOomScore } from '../../system/priority.ts';
 import { allPids, runsProgram, withDescendants } from '../../system/proc.ts';
 
-export type Journal = (event: Pick<EventDraft, 'level' | 'kind' | 'message'>) => void;
+export type Journal = (level: EventDraft['level'], message: string) => void;
 
 /** The unit passes the journal here, because standard output goes to the agent's log. */
 const JOURNAL_FD = 3;
@@ -23,8 +23,7 @@ export function openJournal(): Journal | undefined {
   const { dev, ino } = fstatSync(JOURNAL_FD);
   if (stream !== `${dev}:${ino}`) return undefined;
   const output = new BackgroundOutput(JOURNAL_FD);
-  return ({ level, kind, message }) =>
-    output.write(`${PRIORITY[level]}${kind}: ${printable(scrub(message))}\n`);
+  return (level, message) => output.write(`${PRIORITY[level]}${printable(scrub(message))}\n`);
 }
 
 /**
