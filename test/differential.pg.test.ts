@@ -10,21 +10,16 @@ import { EVERYTHING, onVersion } from './support/versions.ts';
 const SESSIONS = EVERYTHING ? 3_000 : 150;
 
 describe.each(onVersion(18))('the router beside PostgreSQL %i', (version) => {
-  test.each(['epoll', 'node'])(
-    `answers ${SESSIONS} generated sessions in the same way (%s)`,
-    async (transport) => {
-      const cluster = await TestCluster.open({ env: { PGORBIT_TRANSPORT: transport } });
-      onTestFinished(() => cluster.destroy());
-      const stage = await Stage.open(cluster, version);
-      onTestFinished(() => stage.close());
-      const onDifference = (difference: Difference) => {
-        throw difference;
-      };
-      await runSessions(stage, { seed: SEED, sessions: SESSIONS, calm: 1, onDifference });
-      expect(await stage.transactionsOnReplica()).toBeGreaterThan(0);
-      const { stdout } = await cluster.cli('logs', 'router@h1', '-n', '10000');
-      expect(stdout).toContain(`uses ${transport}`);
-    },
-    1_200_000,
-  );
+  test(`answers ${SESSIONS} generated sessions in the same way`, async () => {
+    // The variable is obsolete, and has to remain harmless.
+    const cluster = await TestCluster.open({ env: { PGORBIT_TRANSPORT: 'epoll' } });
+    onTestFinished(() => cluster.destroy());
+    const stage = await Stage.open(cluster, version);
+    onTestFinished(() => stage.close());
+    const onDifference = (difference: Difference) => {
+      throw difference;
+    };
+    await runSessions(stage, { seed: SEED, sessions: SESSIONS, calm: 1, onDifference });
+    expect(await stage.transactionsOnReplica()).toBeGreaterThan(0);
+  }, 1_200_000);
 });

@@ -7,14 +7,12 @@ import { Channel, type Peer, type SupervisorCalls, type WorkerCalls } from './ch
 import { Router, type ServiceOf } from './router.ts';
 import { loadParser } from './sql/statement.ts';
 import { BACKLOG } from './port.ts';
-import { loadTransport } from '../wire/direct-io.ts';
 
 const ORPHAN_MS = 100;
 
 /** Makes this process a worker that answers the calls of its supervisor. */
 export async function runWorker(serviceOf: ServiceOf): Promise<void> {
   await loadParser();
-  const transport = await loadTransport(process.env['PGORBIT_TRANSPORT']);
   loadSocketCalls();
   giveUpRoot();
   const borrowed: Server[] = [];
@@ -56,5 +54,5 @@ export async function runWorker(serviceOf: ServiceOf): Promise<void> {
   if (!process.connected) process.exit();
   for (const event of ['disconnect', 'SIGTERM'])
     process.on(event, () => void calls.stop(0).catch(endWith));
-  log('info', `worker ${process.pid} has started, and uses ${transport}`);
+  log('info', `worker ${process.pid} has started`);
 }

@@ -3,15 +3,10 @@
  * streams take more time than all other work of the router. This relies on two undocumented
  * features of Node: a socket's file descriptor, and setting `onread` on an existing socket. If they
  * are unavailable, the stream is used (decision "The router").
- *
- * This is all that sessions know of their transport. After loadTransport(), busy sockets are served
- * by transport/pump.ts.
  */
 import { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import { writeSync } from '../system/paths/fs.ts';
-import { openEventLoop } from './transport/event-loop.ts';
-import { Pump } from './transport/pump.ts';
 
 interface Handle {
   fd?: number;
@@ -24,24 +19,6 @@ const handleOf = (socket: Socket): Handle | null | undefined =>
 /** -1 if the bytes have to pass through Node. */
 const descriptorOf = (socket: Socket): number =>
   socket instanceof TLSSocket ? -1 : (handleOf(socket)?.fd ?? -1);
-
-let pump: Pump | null = null;
-
-/**
- * Starts a transport, before there are sessions. This may need root's access to files.
- * @returns its name, and the reason if that is not the wanted one
- */
-export async function loadTransport(wanted = 'epoll'): Promise<string> {
-  pump = null;
-  if (wanted === 'node') return wanted;
-  if (wanted !== 'epoll') return `node ("${wanted}" is neither epoll nor node)`;
-  try {
-    pump = new Pump(await openEventLoop(MEMORY));
-    return wanted;
-  } catch (error) {
-    return `node (${(error as Error).message.split('\n', 1)[0]})`;
-  }
-}
 
 /** Like `socket.destroySoon()`, but saves the shutdown if nothing is left to send. */
 export function hangUp(socket: Socket): void {
@@ -57,7 +34,7 @@ export function writerOf(socket: Socket): (bytes: Buffer) => boolean {
     if (fd < 0 || !socket.writable || socket.writableLength > 0) return socket.write(bytes);
     let written = 0;
     try {
-      written = pump === null ? writeSync(fd, bytes) : pump.send(fd, bytes);
+      written = writeSync(fd, bytes);
     } catch {
       // Fall back to the stream, which waits if the send buffer is full and reports other errors.
     }
@@ -93,13 +70,7 @@ export function readFrom(socket: Socket, receive: (chunk: Buffer) => void): void
     else for (let i = 0; i < length; i += 1) chunk[i] = MEMORY[i]!;
     receive(chunk);
   };
-  const fd = descriptorOf(socket);
-  if (fd >= 0) pump?.add(socket, fd, deliver);
-  Reflect.set(socket, CALLBACK_KEY, (length: number) => {
-    deliver(length);
-    if (fd >= 0) pump?.prime();
-    else pump?.postpone();
-  });
+  Reflect.set(socket, CALLBACK_KEY, deliver);
   if (Reflect.get(socket, MEMORY_KEY) === MEMORY) return;
   Reflect.set(socket, MEMORY_KEY, MEMORY);
   handle.useUserBuffer(MEMORY);

@@ -1,6 +1,5 @@
 /**
  * npm run differential -- [--sessions N] [--seed S] [--jobs N] [--calm N] [--postgres 15|18] [--release COMMIT]
- *   [--transport epoll|node]
  *
  * Runs generated sessions directly and through a router, and reports where they differ.
  */
@@ -19,7 +18,6 @@ const { values } = parseArgs({
     jobs: { type: 'string', default: '1' },
     calm: { type: 'string', default: '1' },
     postgres: { type: 'string', default: '18' },
-    transport: { type: 'string', default: 'epoll' },
     /** Tests the router of an earlier commit. */
     release: { type: 'string' },
   },
@@ -60,7 +58,7 @@ async function runJob(cluster: TestCluster, job: number): Promise<number> {
 try {
   const clusters: TestCluster[] = [];
   while (clusters.length < jobs) {
-    const cluster = await TestCluster.open({ env: { PGORBIT_TRANSPORT: values.transport } });
+    const cluster = await TestCluster.open();
     if (values.release !== undefined) await install(cluster, await buildRelease(values.release));
     clusters.push(cluster);
   }

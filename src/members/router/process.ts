@@ -89,7 +89,6 @@ export async function startRouter(
 ): Promise<Companion> {
   await writeConfig(place, config);
   const log = logFile(place.dir);
-  const transport = process.env['PGORBIT_TRANSPORT'];
   return startCompanion({
     what: WHAT,
     program: 'router',
@@ -97,10 +96,7 @@ export async function startRouter(
     logFile: log,
     user: place.account.user,
     cgroup: null,
-    environment: {
-      ...(predecessor && { [PREDECESSOR]: JSON.stringify(predecessor) }),
-      ...(transport && { PGORBIT_TRANSPORT: transport }),
-    },
+    environment: { ...(predecessor && { [PREDECESSOR]: JSON.stringify(predecessor) }) },
     ready: async (pid, logFrom) => (await readTail(log, logFrom)).includes(readyLine(pid)),
   });
 }

@@ -13,7 +13,6 @@ import { Logins, type LoginsOptions } from '../login/logins.ts';
 import { Servers, type ServersOptions, type Topology } from '../servers/servers.ts';
 import { RouterSessions, type RouterSessionsOptions } from '../session/sessions.ts';
 import { connectAsPostgres } from './test-server.ts';
-import { loadTransport } from '../../wire/direct-io.ts';
 
 export type TestRouterOptions = Partial<
   ServersOptions &
@@ -30,9 +29,6 @@ export const administeredIn = (servers: Servers, listener: () => Listener): Admi
   reload: async () => undefined,
   signal: async () => false,
 });
-
-/** As in a worker, the transport is started once, before the first session. */
-let transport: Promise<string> | undefined;
 
 export class TestRouter {
   readonly servers: Servers;
@@ -76,7 +72,6 @@ export class TestRouter {
   }
 
   static async start(topology: Topology, options: TestRouterOptions = {}): Promise<TestRouter> {
-    await (transport ??= loadTransport(process.env['PGORBIT_TRANSPORT']));
     const router = new TestRouter(topology, options);
     await once(router.#server.listen(0, '127.0.0.1', 4096), 'listening');
     router.port = (router.#server.address() as AddressInfo).port;
