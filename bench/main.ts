@@ -13,11 +13,13 @@ import { PgorbitError } from '../src/system/errors.ts';
 
 const BENCHES: Record<string, () => Promise<{ bench: Bench }>> = {
   adopt: () => import('./adopt.ts'),
+  ageing: () => import('./ageing.ts'),
   attach: () => import('./attach.ts'),
   backup: () => import('./backup.ts'),
   basebackup: () => import('./basebackup.ts'),
   branch: () => import('./branch.ts'),
   space: () => import('./space.ts'),
+  stack: () => import('./stack.ts'),
   failover: () => import('./failover.ts'),
   monitoring: () => import('./monitoring.ts'),
   commit: () => import('./commit.ts'),

@@ -171,7 +171,7 @@ async function findAgents(folder: string): Promise<Leftovers['agents']> {
  * Routers and coordinators have no cgroup, and without root neither have loggers. They are found by
  * the log that they write to.
  */
-function findCompanions(folder: string): ProcessId[] {
+export function findCompanions(folder: string): ProcessId[] {
   return allPids().flatMap((pid) => {
     try {
       const log = readlinkSync(`/proc/${pid}/fd/2`);
