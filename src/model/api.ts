@@ -229,6 +229,20 @@ const pauseStatus = object({
 const keptCredentials = object({ hosts: texts, passwords: boolean, authority: boolean });
 export type KeptCredentials = TypeOf<typeof keptCredentials>;
 
+/** The parts of the space that is in use. They add up to the volume's size less its free space. */
+const usedBytes = object({
+  data: number,
+  wal: number,
+  copies: described(number, 'what branches, drills and data that are set aside add'),
+  reserve: number,
+  unreferenced: described(number, "on btrfs, file data that none of pgorbit's files refers to"),
+  other: described(
+    number,
+    "the file system's metadata and reserves; unless on btrfs, others' files",
+  ),
+});
+export type UsedBytes = TypeOf<typeof usedBytes>;
+
 const volumeStatus = object({
   name: text,
   driver: word<DriverName>(),
@@ -247,6 +261,7 @@ const volumeStatus = object({
       incarnation: optional(number),
     }),
   ),
+  used: optional(described(usedBytes, 'only from `volume du`, and if the volume can clone')),
   unmeasured: optional(described(texts, 'members that are not in `members` and the sums yet')),
   warning: textOrNull,
 });

@@ -31,6 +31,9 @@ export interface VolumeUsage {
   /** Bytes that two or more members refer to, counted once. */
   shared: number;
   members: { name: string; logical: number; exclusive: number }[];
+  /** What the members' WAL occupies, and what the folders `beside` add. Both are 0 without extents. */
+  wal: number;
+  beside: number;
   /** False if shared space could not be determined; `note` then gives the reason. */
   exact: boolean;
   note: string | null;
@@ -56,6 +59,9 @@ const REMEMBERED = 400_000;
  */
 const SETTLED_MS = 120_000;
 
+/** A logger keeps its segments in `wal`. */
+const isWal = ({ path }: FileSeen): boolean => /\/data\/(pg_)?wal\/[^/]+$/.test(path);
+
 const memories = new Map<string, UsageMemory>();
 
 /**
@@ -66,10 +72,13 @@ export async function measureFiles({
   volume,
   driver,
   members,
+  beside = [],
 }: {
   volume: string;
   driver: DriverName;
   members: readonly UsageMember[];
+  /** Further folders, which may share blocks with the members. */
+  beside?: readonly string[];
 }): Promise<Omit<VolumeUsage, 'total' | 'free' | 'occupied'>> {
   const memory: UsageMemory = memories.get(volume) ?? new Map();
   memories.set(volume, memory);
@@ -81,6 +90,8 @@ export async function measureFiles({
     return {
       logical: sizes.reduce((sum, size) => sum + size, 0),
       shared: 0,
+      wal: 0,
+      beside: 0,
       members: members.map(({ name }, i) => ({
         name,
         logical: sizes[i]!,
@@ -93,15 +104,34 @@ export async function measureFiles({
     };
   }
   const extents: Extents[][] = [];
+  const wal: Extents[] = [];
   const next: UsageMemory = new Map();
   const room = { extents: REMEMBERED };
-  for (const list of files) extents.push(await extentsOf(list, memory, next, room));
+  for (const list of files) {
+    const ofWal = await extentsOf(list.filter(isWal), memory, next, room);
+    const ofData = await extentsOf(
+      list.filter((file) => !isWal(file)),
+      memory,
+      next,
+      room,
+    );
+    extents.push([...ofData, ...ofWal]);
+    wal.push(...ofWal);
+  }
+  const others = await extentsOf(
+    (await Promise.all(beside.map(filesOf))).flat(),
+    memory,
+    next,
+    room,
+  );
   memories.set(volume, next);
   const logical = extents.map((list) => list.reduce((sum, one) => sum + extentBytes(one), 0));
   const account = accountRanges(extents);
   return {
     logical: logical.reduce((sum, size) => sum + size, 0),
     shared: account.shared,
+    wal: accountRanges([wal]).exclusive[0]!,
+    beside: others.length === 0 ? 0 : accountRanges([others, extents.flat()]).exclusive[0]!,
     members: members.map(({ name }, i) => ({
       name,
       logical: logical[i]!,

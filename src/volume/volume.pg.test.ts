@@ -2,9 +2,10 @@ import { openAccount } from '../system/account.ts';
 import { randomBytes } from 'node:crypto';
 import { mkdir, readdir, readFile, rm, stat, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { cloneFiles } from './clone-files.ts';
 import { run } from './command.ts';
+import { btrfsDataBytes, foldersBeside, itemize } from './itemize.ts';
 import { readMarker } from './marker.ts';
 import { planClone } from './plan-clone.ts';
 import { BALLAST_FILE, ensureBallast, judgeSpace, readSpace, releaseBallast } from './space.ts';
@@ -116,6 +117,32 @@ describe.skipIf(why !== null)(
           shared: after.shared,
           members: after.members,
         });
+      });
+
+      test('the space in use is explained, also what only btrfs still keeps', async () => {
+        const members = [{ name: 'n1', dir: dirOf('n1') }];
+        const measure = async () => {
+          await flushed(volume);
+          const usage = await volume.usage(members, await foldersBeside([dirOf('n1')]));
+          const used = itemize(usage, 0, await btrfsDataBytes(volume.path));
+          expect(Object.values(used).reduce((a, b) => a + b)).toBe(usage.total - usage.free);
+          return used;
+        };
+        const files = [join(dirOf('n1'), 'data/large'), join(dirOf('n2'), 'data/other')];
+        files.push(join(dirOf('n1'), 'data/pg_wal', seg(9)));
+        onTestFinished(async () => void (await Promise.all(files.map((file) => rm(file)))));
+        const before = await measure();
+        for (const [i, size] of [16, 8, 4].entries())
+          await writeFile(files[i]!, randomBytes(size * MIB), { flush: true });
+        await overwrite(files[0]!, MIB, 6 * MIB);
+        const after = await measure();
+        const grown = (part: keyof typeof after) => Math.round((after[part] - before[part]) / MIB);
+        expect((['data', 'copies', 'wal', 'unreferenced'] as const).map(grown)).toEqual([
+          16,
+          8,
+          4,
+          driver === 'btrfs' ? 6 : 0,
+        ]);
       });
 
       test('sharing WAL frees duplicate segments and leaves different or open ones alone', async () => {

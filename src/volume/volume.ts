@@ -71,7 +71,7 @@ export interface Volume {
   /**
    * Measures how much each member occupies. The first time, this takes seconds on a large volume.
    */
-  usage(members: readonly UsageMember[]): Promise<VolumeUsage>;
+  usage(members: readonly UsageMember[], beside?: readonly string[]): Promise<VolumeUsage>;
   /**
    * Makes two members share the disk space of completed WAL segments that both have. Does nothing
    * on a volume that cannot clone.
@@ -137,7 +137,7 @@ export async function openVolume(
     ownTablespaces: async (dir) => ownTablespaces(await inside(dir)),
     removeMember: async (dir) => removeFolder(driver, await inside(dir)),
     moveMember: async (from, to) => moveFolder(await inside(from), await inside(to)),
-    async usage(members) {
+    async usage(members, beside = []) {
       const fs = await statfs(root);
       const reached = await Promise.all(
         members.map(async ({ name, dir }) => ({ name, dir: await reach(dir, account.user) })),
@@ -150,6 +150,7 @@ export async function openVolume(
           volume: root,
           driver: driver.name,
           members: reached,
+          beside: await Promise.all(beside.map((dir) => reach(dir, account.user))),
         })),
       };
     },

@@ -27,6 +27,7 @@ import {
   releaseBallast,
   type SpaceLevel,
 } from '../../volume/space.ts';
+import { btrfsDataBytes, foldersBeside, itemize } from '../../volume/itemize.ts';
 import { openVolume, type Volume } from '../../volume/volume.ts';
 import type { ImageRecord } from '../../contract/member-files.ts';
 import type { VolumeSpec } from '../../model/spec.ts';
@@ -196,6 +197,11 @@ export class HostVolumes {
     return measuring;
   }
 
+  /** Measures a volume, and also explains the space that its members do not occupy. */
+  itemize(name: string): Promise<VolumeStatus> {
+    return this.#measure(name, true);
+  }
+
   /** The last measurement. */
   measured(name: string): VolumeStatus | null {
     return this.#measured.get(name)?.status ?? null;
@@ -215,12 +221,13 @@ export class HostVolumes {
         { volume: name, fresh },
         { onBehalfOf: ADMIN, connectMs: ASK_MS, timeoutMs },
       );
-    if (status !== null)
-      this.#measured.set(name, { status, at: 0, tookMs: 0, room: 0, written: 0 });
+    if (status === null) return null;
+    const { used: _, ...lasting } = status;
+    this.#measured.set(name, { status: lasting, at: 0, tookMs: 0, room: 0, written: 0 });
     return status;
   }
 
-  async #measure(name: string): Promise<VolumeStatus> {
+  async #measure(name: string, itemizes = false): Promise<VolumeStatus> {
     const elsewhere = this.#storedElsewhere(name);
     if (elsewhere !== null) return (await this.#fetch(elsewhere, name, true, MEASURE_MS))!;
     const { host } = this.#specOf(name);
@@ -228,12 +235,12 @@ export class HostVolumes {
     const started = this.#options.now();
     const written = this.written(name);
     const members = this.#membersOn(name);
-    const usage = await volume.usage(
-      members.map(({ cluster, group, member }) => ({
-        name: member,
-        dir: volumeMemberDir(volume.path, cluster, group, member),
-      })),
-    );
+    const folders = members.map(({ cluster, group, member }) => ({
+      name: member,
+      dir: volumeMemberDir(volume.path, cluster, group, member),
+    }));
+    const beside = itemizes ? await foldersBeside(folders.map(({ dir }) => dir)) : [];
+    const usage = await volume.usage(folders, beside);
     const facts = await readSpace(volume.path);
     const space = judgeSpace(facts);
     const status: VolumeStatus = {
@@ -260,7 +267,8 @@ export class HostVolumes {
       written,
       note: usage.note,
     });
-    return status;
+    if (!itemizes || volume.driver === 'copy' || !usage.exact) return status;
+    return { ...status, used: itemize(usage, facts.ballast, await btrfsDataBytes(volume.path)) };
   }
 
   /**

@@ -5,6 +5,7 @@ import type {
   GroupStatus,
   MemberStatus,
   StatusDocument,
+  UsedBytes,
   VolumeStatus,
 } from '../../model/api.ts';
 import { isUnheard, isUp, overallState } from '../../decide/cluster/health.ts';
@@ -18,6 +19,7 @@ import { onlyFollows } from '../../decide/adoption/view.ts';
 import { isOlder, lacking, RELEASE } from '../../contract/release.ts';
 import { unenforcedText } from '../../manifest/access.ts';
 import { sentenceOf } from '../../model/operation.ts';
+import { runbooksFor } from '../../decide/health/runbooks.ts';
 import { lockWaitsOf } from '../../decide/health/locks.ts';
 
 export function renderStatus(status: StatusDocument, style: Style): string {
@@ -37,9 +39,15 @@ export function renderStatus(status: StatusDocument, style: Style): string {
       accessLine(status, style),
     ...status.groups.map((group) => renderGroup(group, style, status)),
     ...status.volumes.map((volume) => renderVolume(volume, style)),
+    runbookLines(status),
   ];
   return parts.filter((part) => part !== '').join('\n');
 }
+
+const runbookLines = (status: StatusDocument): string =>
+  runbooksFor(status)
+    .map((link) => `What to do: ${link}\n`)
+    .join('');
 
 function changeLine({ change }: StatusDocument): string {
   if (change === undefined) return '';
@@ -338,9 +346,27 @@ export function renderVolume(volume: VolumeStatus, style: Style): string {
       '  ',
     ),
   ];
+  if (volume.used) lines.push(renderUsed(volume, volume.used));
   if (volume.unmeasured) lines.push(`  not measured yet: ${volume.unmeasured.join(', ')}\n`);
   if (volume.warning !== null) lines.push(`  ${style.yellow('!')} ${volume.warning}\n`);
   return lines.join('');
+}
+
+function renderUsed({ driver }: VolumeStatus, used: UsedBytes): string {
+  const parts: [bytes: number, what: string][] = [
+    [used.data, "the members' data"],
+    [used.wal, "the members' WAL"],
+    [used.copies, 'branches, and data that are set aside'],
+    [used.reserve, "pgorbit's reserve"],
+    [used.unreferenced, 'overwritten parts of extents, deleted snapshots, and files of others'],
+    [used.other, `the file system's own needs${driver === 'btrfs' ? '' : ', and files of others'}`],
+  ];
+  const rows = parts.filter(([bytes]) => bytes > 0);
+  return renderTable(
+    rows,
+    ([bytes, what]) => ({ used: { right: formatBytes(bytes) }, by: what }),
+    '  ',
+  );
 }
 
 /**

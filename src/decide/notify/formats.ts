@@ -4,6 +4,7 @@
  */
 import { createHmac } from 'node:crypto';
 import type { Alert, Notification, NotifyFormat } from '../../model/notify.ts';
+import { runbooksOf } from '../../model/runbooks.ts';
 import { isObject } from '../../model/schema.ts';
 import { printable } from '../../system/printable.ts';
 
@@ -26,7 +27,11 @@ function shortened(text: string, most: number): string {
   return characters.length <= most ? text : `${characters.slice(0, most - 1).join('')}…`;
 }
 
-function paragraphOf({ state, level, group, summary, action, advice }: Alert): string {
+const runbookOf = ({ code, state }: Alert): string | null =>
+  state === 'resolved' ? null : (runbooksOf([code])[0] ?? null);
+
+function paragraphOf(alert: Alert): string {
+  const { state, level, group, summary, action, advice } = alert;
   const line = (label: string, words: string): string[] =>
     words === '' ? [] : [`${label}${shortened(printable(words), SENTENCE_CHARACTERS)}`];
   const label = (state === 'resolved' ? state : level).toUpperCase();
@@ -34,6 +39,7 @@ function paragraphOf({ state, level, group, summary, action, advice }: Alert): s
     ...line(`${label}${group === null ? '' : ` in group ${group}`}: `, summary),
     ...line('Response: ', action),
     ...line('Advice: ', advice),
+    ...line('Runbook: ', runbookOf(alert) ?? ''),
   ].join('\n');
 }
 
@@ -57,8 +63,10 @@ export function requestFor(
 ): { url: URL; body: object } {
   const url = new URL(address);
   switch (format) {
-    case 'json':
-      return { url, body: { ...message, text: textOf(message) } };
+    case 'json': {
+      const alerts = message.alerts.map((alert) => ({ ...alert, runbook: runbookOf(alert) }));
+      return { url, body: { ...message, alerts, text: textOf(message) } };
+    }
     case 'slack': {
       const text = chatText(message)
         .replaceAll('&', '&amp;')

@@ -55,7 +55,7 @@ export const CLUSTER_HANDLERS = {
     return {};
   },
 
-  'POST /v1/volume/usage': (agent, { volume }) => agent.volumes.measure(volume),
+  'POST /v1/volume/usage': (agent, { volume }) => agent.volumes.itemize(volume),
 
   'POST /v1/volume/reclaim': (agent, { volume }, context) =>
     reclaimWal(agent, volume, null, context.signal),

@@ -11,7 +11,7 @@ export const IMAGES_HANDLERS = {
   },
 
   'POST /v1/stored-volume/usage': async ({ volumes }, { volume, fresh }) => ({
-    status: fresh ? await volumes.measure(volume) : volumes.measured(volume),
+    status: fresh ? await volumes.itemize(volume) : volumes.measured(volume),
   }),
 
   'POST /v1/stored-volume/check': ({ volumes }, { volume }) => volumes.check(volume),
