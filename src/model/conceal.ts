@@ -1,5 +1,5 @@
 /** Keeps the secrets of settings and access rules out of events, lists and pages. Pure. */
-const NOT_SHOWN = '(not shown)';
+export const NOT_SHOWN = '(not shown)';
 
 /** Nobody can tell which word of a command is a secret. Names with a dot are not PostgreSQL's own. */
 const SECRET_NAME =

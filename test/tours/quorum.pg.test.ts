@@ -105,6 +105,23 @@ step('`version`, `engine ls`, `doctor` and `logs` describe what runs', async () 
   expect((await cluster.cli('logs')).stdout).toContain('a line of the tour');
 });
 
+step('`doctor` collects a report from all hosts, without secrets or queries', async () => {
+  await expect(ask("select 'a canary'::int")).rejects.toThrow('a canary');
+  const file = join(cluster.folder, 'report.json');
+  expect(await cluster.must('doctor', '--report', file)).toMatchObject({ report: { missing: [] } });
+  const text = await readFile(file, 'utf8');
+  const [{ password }] = (await targetsIn(cluster)) as [Target];
+  for (const secret of ['canary', 'a line of the tour', '/hook', 'PRIVATE KEY', password])
+    expect(text).not.toContain(secret);
+  const { hosts, status, events } = JSON.parse(text);
+  expect(Object.keys(hosts)).toEqual(['h1', 'h2', 'h3']);
+  expect(hosts.h1.logs['member main n1'].join()).toContain('ready to accept connections');
+  expect([status.cluster, events.length > 0]).toEqual(['test', true]);
+  const { report } = await cluster.call('GET /v1/host/report', {}, 'h3');
+  expect(Object.keys(report.logs)).toEqual(Object.keys(hosts.h3.logs));
+  expect(await cluster.cli('doctor', '--report', file)).toMatchObject({ code: 2 });
+});
+
 step('`set` changes a setting, and `reload` has it read again', async () => {
   await cluster.must('set', 'work_mem=5MB');
   expect((await cluster.cli('set')).stdout).toMatch(/^work_mem +5MB$/m);

@@ -1,12 +1,6 @@
 /** Passes the logs of a container's hosts on to its own. The files remain, for `pgorbit logs`. */
-import { join } from 'node:path';
-import { logFile as archiverLog } from '../../backup/archive/files.ts';
 import { listAgents } from '../../common/client/admin.ts';
-import { names } from '../../common/client/files.ts';
-import { archivesDir } from '../../members/archiver/runner.ts';
-import { logFile as routerLog } from '../../members/router/process.ts';
-import { routersDir } from '../../members/router/runner.ts';
-import { agentDir, hostDir } from '../../system/home.ts';
+import { logsOfHost } from '../../members/host-logs.ts';
 import type { Log } from '../../system/log.ts';
 import { followLog, type LogPlace } from '../../system/tail.ts';
 
@@ -69,24 +63,8 @@ function parsed(line: string): Record<string, unknown> {
 
 async function sourcesIn(home: string): Promise<Source[]> {
   const found: Source[] = [];
-  for (const { cluster, host } of await listAgents(home)) {
-    const add = (file: string, fields: Omit<Source['fields'], 'host'>): number =>
+  for (const { cluster, host } of await listAgents(home))
+    for (const { file, ...fields } of await logsOfHost(home, cluster, host))
       found.push({ file, fields: { host, ...fields } });
-    add(join(agentDir(home, cluster, host), 'agent.log'), { source: 'agent' });
-    const members = join(hostDir(home, cluster, host), 'members');
-    for (const group of await names(members))
-      for (const member of await names(join(members, group)))
-        add(join(members, group, member, 'log', 'postgresql.log'), {
-          source: 'member',
-          group,
-          member,
-        });
-    const routers = routersDir(home, cluster, host);
-    for (const group of await names(routers))
-      add(routerLog(join(routers, group)), { source: 'router', group });
-    const archives = archivesDir(home, cluster, host);
-    for (const group of await names(archives))
-      add(archiverLog(join(archives, group)), { source: 'archiver', group });
-  }
   return found;
 }

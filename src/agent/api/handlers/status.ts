@@ -1,5 +1,6 @@
 /** Answers the calls of common/api/calls/status.ts. */
 import { join } from 'node:path';
+import { readHostReport } from '../../../members/host-report.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import { memberDir } from '../../../system/home.ts';
 import { followLog } from '../../../system/tail.ts';
@@ -22,6 +23,10 @@ export const STATUS_HANDLERS = {
       sequence: events.at(-1)?.sequence ?? Math.max(Number(after), agent.events.sequence),
     };
   },
+
+  'GET /v1/host/report': async ({ home, config }) => ({
+    report: await readHostReport(home, config.cluster, config.host),
+  }),
 
   'GET /v1/logs': async (agent, request, { caller, signal }) => {
     const { group, member, offset, lines, mark } = request;

@@ -2,6 +2,7 @@
 import * as z from 'zod';
 import { call, name, nothing, opaque, stored } from '../define.ts';
 import { OWN_HOST } from '../../rpc/rights.ts';
+import type { HostReport } from '../../../model/host-report.ts';
 import type { Live } from '../../../model/live.ts';
 import { STATUS } from '../../../contract/status.ts';
 import { EVENT } from '../../../contract/home.ts';
@@ -54,4 +55,11 @@ export const logs = call({
     mark: z.string().optional().describe('from the last answer, to continue across a rotation'),
   }),
   answer: z.object({ text: z.string(), offset: z.int(), mark: z.string().optional() }),
+});
+
+export const hostReport = call({
+  name: 'GET /v1/host/report',
+  summary: "The asked host's machine and the ends of its logs, without secrets and queries",
+  request: nothing,
+  answer: z.object({ report: opaque<HostReport>('for people; its fields may change') }),
 });
