@@ -4,6 +4,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { whyNoLab } from '../../chaos/machines/lab.ts';
 import { fullBuild } from '../../src/engine/testing/full-builds.ts';
 import { which } from '../../src/volume/command.ts';
+import { excerptOf, outdatedWords, writeOutput } from './output.ts';
 import { piecesOf } from './page.ts';
 import { Reader } from './reader.ts';
 import { stepsOf, type Sitting } from './script.ts';
@@ -34,7 +35,12 @@ export async function follow(sitting: Sitting): Promise<void> {
           context.skip(failed, 'an earlier command has failed');
           context.onTestFailed(() => void (failed = true));
           if (step === steps[0]) await reader.act(given);
-          expect(await reader.follow(step)).toMatch(step.shows ?? '');
+          const printed = await reader.follow(step);
+          expect(printed).toMatch(step.shows ?? '');
+          if (step.output === undefined) return;
+          if (process.env['CAPTURE'])
+            writeOutput(page, step.output.number, excerptOf(printed, step.lines));
+          else expect(outdatedWords(step.output.text, printed), printed).toEqual([]);
         });
     }
   });

@@ -7,6 +7,8 @@ import { ROOT } from '../support/built.ts';
 export interface Piece {
   language: string;
   text: string;
+  /** What the page shows as its output, and the number of that block (output.ts). */
+  output?: { number: number; text: string };
 }
 
 /** Removes the comments of shell, YAML and SQL, which are translated. */
@@ -16,16 +18,24 @@ export const withoutComments = (text: string): string =>
 /** A line continues a command if it is indented, ends a loop, or belongs to a here-document. */
 const COMMAND = /^(?:.*<<'(\w+)'\n[^]*?\n\1$|.+)(?:\n(?: .*|done\b.*))*/gm;
 
-/** Blocks without a language are left out: they show output, or the files of other programs. */
+/** Blocks without a language are left out: they show the files of other programs. */
 export function piecesIn(markdown: string): Piece[] {
-  return [...markdown.matchAll(/^( *)```(.*)\n([^]*?)\n\1```$/gm)].flatMap(
-    ([, indent = '', language = '', body = '']) => {
-      if (language === '') return [];
-      const block = body.replaceAll(new RegExp(`^${indent}`, 'gm'), '');
-      const texts = language === 'sh' ? (block.match(COMMAND) ?? []) : [block];
-      return texts.map((text) => ({ language, text }));
-    },
-  );
+  const pieces: Piece[] = [];
+  let outputs = 0;
+  for (const [, indent, language, body] of markdown.matchAll(/^( *)```(.*)\n([^]*?)^\1```$/gm)) {
+    const block = body!.replaceAll(new RegExp(`^${indent}`, 'gm'), '').replace(/\n$/, '');
+    if (language === 'output') {
+      const [heading = '', command = ''] = /^\$ (.*)\n?/.exec(block) ?? [];
+      const piece = pieces.findLast(
+        ({ text }) => withoutComments(text) === (command || withoutComments(text)),
+      );
+      if (piece === undefined) throw new Error(`no command precedes this output:\n${block}`);
+      piece.output = { number: outputs++, text: block.slice(heading.length) };
+    } else if (language === 'sh')
+      pieces.push(...(block.match(COMMAND) ?? []).map((text) => ({ language, text })));
+    else if (language !== '') pieces.push({ language: language!, text: block });
+  }
+  return pieces;
 }
 
 export const piecesOf = (page: string): Piece[] => piecesIn(readFileSync(join(ROOT, page), 'utf8'));

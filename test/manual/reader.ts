@@ -59,6 +59,11 @@ export class Reader {
     return this.#lab.destroy();
   }
 
+  /** Cuts a machine's power. */
+  lose(name: string): Promise<void> {
+    return this.#lab.machine(name).powerCut();
+  }
+
   /** Loses a machine for good, and puts an empty one in its place. */
   async replace(name: string): Promise<void> {
     await this.#lab.machine(name).wipe();

@@ -29,6 +29,8 @@ export interface Note {
   /** The command does not end by itself, and is stopped when this one succeeds. */
   until?: string;
   shows?: RegExp;
+  /** How many lines its block of output has, from the beginning, or if negative from the end. */
+  lines?: number;
 }
 
 export interface Script {

@@ -1,0 +1,119 @@
+import type { Reader } from '../reader.ts';
+import type { Sitting } from '../script.ts';
+
+/** The production guide's cluster. A slot reaches its limit sooner, and no schedule interferes. */
+const MANIFEST = `sed -e 's|bin: /usr.*bin|version: 18|; s|/mnt/backups|'$SHARED'|; /verify:/d' \\
+    -e 's|memory: auto|settings: { wal_level: logical, max_slot_wal_keep_size: 256MB }|' \\
+    examples/production.yaml >shop.yaml`;
+
+/** Waits until the status has this text. */
+const showing = (text: string): string => `eventually "pgorbit status | grep -c '${text}'"`;
+
+/** Opens sessions on the primary's own port until it refuses them. */
+const FLOOD = `uri="$(pgorbit uri --member n1 --user shop)"
+  for i in $(seq 100); do
+    (sleep 600 | PGAPPNAME=importer psql "$uri") &>/dev/null &
+  done`;
+
+const lose =
+  (machine: string, shown: string) =>
+  async (reader: Reader): Promise<void> => {
+    await reader.lose(machine);
+    await reader.run(showing(shown));
+  };
+
+export const sitting: Sitting = {
+  machines: { h1: 'db1', h2: 'db2', h3: 'db3' },
+  programs: ['jq'],
+  scripts: [
+    {
+      page: 'docs/troubleshooting.md',
+      given: `${MANIFEST}
+        pgorbit up shop.yaml
+        pgorbit add database shop
+        eventually "pgorbit status --check --json | jq -e '.groups[0].backups | .running == null and .last'"`,
+      notes: [
+        {
+          at: '--report',
+          after: `jq -e '.missing == [] and (.hosts | map(.logs.agent | length > 0) | all and length == 3)' report.json`,
+        },
+
+        {
+          at: 'pgorbit status',
+          before: 'pgorbit stop n2; pgorbit stop n3 --force',
+          shows: /no commit is acknowledged[^]*#no-writes/,
+        },
+        { at: 'status --check', before: 'healthy' },
+
+        {
+          at: 'pgorbit status',
+          before: async (reader) => {
+            await reader.run(
+              `fallocate -l $(($(df -B1M --output=avail /srv | tail -n 1) - 8))M /srv/dump.sql
+              cat /dev/zero >>/srv/dump.sql || true`,
+              'db3',
+            );
+            await reader.run(showing('#a-full-disk'));
+          },
+        },
+        { at: 'du -xh', on: ['db3'] },
+        { at: 'rm /srv', on: ['db3'] },
+        { at: 'status --check', before: 'healthy' },
+
+        { at: 'pgorbit status', before: `${FLOOD}; ${showing('#too-many-connections')}` },
+        { at: 'top --once', shows: /importer/, lines: 8 },
+        {
+          at: 'top end',
+          values: { ID: "$(awk '/importer/ && !seen++ { print $1 }' $PRINTED)" },
+          after: "pkill -f 'sleep 600'; healthy",
+        },
+
+        {
+          at: 'pgorbit status',
+          before: `query 'select pg_wal_replay_pause()' --member n2
+            query 'create table orders as select generate_series(1, 300000) id'
+            ${showing('#a-replica-is-behind')}`,
+        },
+        { at: 'status --check', before: 'healthy' },
+
+        {
+          at: 'pgorbit status',
+          before: `mv $SHARED/shop $SHARED/away
+            query 'insert into orders values (0)'
+            ${showing('#archiving-fails')}`,
+          after: 'mv -T $SHARED/away $SHARED/shop',
+        },
+        { at: 'status --check', before: 'healthy' },
+        { at: 'backup verify', into: 'between_jobs' },
+
+        {
+          at: 'pgorbit status',
+          before: `query "select pg_create_logical_replication_slot('orders', 'pgoutput')"
+            for i in $(seq 10); do query 'insert into orders values (0); select pg_switch_wal()'; done
+            ${showing('#a-consumer-is-stuck')}`,
+        },
+        { at: 'status --check', before: 'healthy' },
+
+        { at: 'pgorbit status', before: lose('db3', '#one-machine-is-lost') },
+        {
+          at: 'host replace',
+          before: (reader) => reader.replace('db3'),
+          after: async (reader) => {
+            const join = await reader.run("grep -o 'pgorbit agent --join pgorbit[^ ]*' $PRINTED");
+            await reader.run(join, 'db3');
+            await reader.run('healthy');
+          },
+        },
+
+        {
+          at: 'pgorbit status',
+          before: async (reader) => {
+            await reader.lose('db2');
+            await lose('db3', '#two-machines-are-lost')(reader);
+          },
+        },
+        { at: '--take-over', after: `eventually "query 'delete from orders where id = 0'"` },
+      ],
+    },
+  ],
+};
