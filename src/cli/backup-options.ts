@@ -16,7 +16,7 @@ const MOST_JOBS = 64;
 export function repositoryOptions(
   command: Command,
   former: 'to' | 'from' | null,
-  otherwise = ', else where the manifest has WAL archived',
+  otherwise = ', or else the archive of the manifest',
 ): Command {
   command.option(
     '--repo <repository>',
@@ -28,11 +28,17 @@ export function repositoryOptions(
       '--key-file <file>',
       "the key of an encrypted repository (default: the manifest's key_file, or PGORBIT_BACKUP_KEY_FILE)",
     )
-    .option('--s3-endpoint <url>', 'the server of an S3 store (default: AWS_ENDPOINT_URL, or AWS)')
-    .option('--s3-region <name>', 'its region (default: AWS_REGION, or us-east-1)')
+    .option(
+      '--s3-endpoint <url>',
+      'the server of an S3 store (default: that of the environment or of --s3-config, or else AWS)',
+    )
+    .option(
+      '--s3-region <name>',
+      'the region of the S3 store (default: that of the environment or of --s3-config, or else us-east-1)',
+    )
     .option(
       '--s3-config <file>',
-      'a YAML document, mode 0600, with endpoint, region, style, accessKeyId, secretAccessKey (default: PGORBIT_S3_CONFIG, or s3.yaml in PGORBIT_HOME)',
+      'a YAML file with the mode 0600 and settings such as endpoint, accessKeyId and secretAccessKey (default: PGORBIT_S3_CONFIG, or s3.yaml in PGORBIT_HOME)',
     );
 }
 
@@ -48,7 +54,7 @@ export function storedOptions(command: Command): Command {
 export function jobsOption(command: Command): Command {
   return command.option(
     '-j, --jobs <count>',
-    'the threads that pack or unpack a bundled backup (default: one for each core, up to 4)',
+    'the number of threads that pack or unpack a bundled backup (default: one for each core, up to 4)',
     (text) => {
       const count = parseCount(text, '--jobs', 1, MOST_JOBS);
       useJobs(count);
@@ -80,7 +86,7 @@ export function beforeOption(command: Command, ...others: string[]): Command {
   return command.addOption(
     new Option(
       '--before <id>',
-      'in place of --at: just before this transaction of `pgorbit undo ls`',
+      'instead of --at: restore to just before this transaction, which `pgorbit undo ls` lists',
     )
       .argParser((text) => formatId(parseId(text)))
       .conflicts(others),

@@ -14,15 +14,15 @@ export const checkOptions = (command: Command): Command =>
   command
     .option(
       '--sql <file>',
-      'a file of SQL that the copy has to run without an error; may be repeated',
+      'a file of SQL that must run on the copy without an error; can be repeated',
       collect,
     )
     .option(
       '-c, --command <sql>',
-      'SQL that the copy has to run; where it returns one boolean, that has to be true; may be repeated',
+      'SQL that must run on the copy without an error, and return true if it returns one boolean; can be repeated',
       collect,
     )
-    .option('-d, --database <name>', 'where the checks run (default: postgres)');
+    .option('-d, --database <name>', 'the database in which the checks run (default: postgres)');
 
 export async function checksOf(context: Context, options: CheckOptions): Promise<DrillCheck[]> {
   const files = await Promise.all(

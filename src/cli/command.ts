@@ -78,8 +78,10 @@ export class Command extends Commander {
 
   /** Accepts `--former` for the option that was added last. The help does not show it. */
   formerly(former: string): this {
-    this.#renamed.set(former, this.options.at(-1)!.name());
-    return this.addOption(new Option(`--${former} <value>`).hideHelp());
+    const name = this.options.at(-1)!.name();
+    this.#renamed.set(former, name);
+    // The manual takes the present name from the description.
+    return this.addOption(new Option(`--${former} <value>`, `--${name}`).hideHelp());
   }
 
   /** The options that were given, under their present names. Throws `usage`. */
@@ -114,8 +116,11 @@ export class Command extends Commander {
       '--cluster <name>',
       'the cluster to use (default: PGORBIT_CLUSTER, or the only one)',
     )
-      .option('--timeout <span>', 'how long to wait, such as 90s or 5min')
-      .option('--json', 'one JSON document on standard output; messages go to standard error');
+      .option('--timeout <span>', 'the time limit of the whole command, such as 90s or 5min')
+      .option(
+        '--json',
+        'print one JSON document on standard output, and messages on standard error',
+      );
   }
 }
 

@@ -8,8 +8,38 @@ import type { Name } from './surface.ts';
 /** Stands for the fields of a value of the type `object`, which the compiler can't list. */
 export const UNTYPED = '(untyped)';
 
+/** An object literal with a `level`: the values that its name and its level can have. */
+export interface Leveled {
+  names: string[];
+  levels: string[];
+}
+
 /** @param root the checkout of a release, with its packages installed */
-export function namesInTypes(root: string): Name[] {
+export const namesInTypes = (root: string): Name[] =>
+  withSources(root, (files, checker) => {
+    const { events, problems } = leveled(files, checker);
+    return [
+      ...jsonFields(files, checker),
+      ...events.flatMap(({ names }) => names.map((kind): Name => ['event', kind])),
+      ...problems.flatMap(({ names }) => names.map((code): Name => ['problem', code])),
+      ...routes(files, checker),
+    ];
+  });
+
+/** The places at which the code makes an event, or a problem of a member. */
+export const eventsInTypes = (root: string): ReturnType<typeof leveled> =>
+  withSources(root, leveled);
+
+function leveled(files: SourceFile[], checker: Checker): Record<'events' | 'problems', Leveled[]> {
+  // The codes of notifications become no events.
+  const ofMembers = files.filter(({ fileName }) => !fileName.includes('/decide/notify/'));
+  return {
+    events: withLevel('kind', files, checker),
+    problems: withLevel('code', ofMembers, checker),
+  };
+}
+
+function withSources<T>(root: string, work: (files: SourceFile[], checker: Checker) => T): T {
   const api = new API({ cwd: root });
   try {
     const config = join(root, 'tsconfig.json');
@@ -20,14 +50,7 @@ export function namesInTypes(root: string): Name[] {
         (file) => file.startsWith(`${root}/src/`) && !/\.test\.ts$|\/(testing|page)\//.test(file),
       )
       .map((file) => program.getSourceFile(file)!);
-    // The codes of notifications become no events.
-    const ofMembers = files.filter(({ fileName }) => !fileName.includes('/decide/notify/'));
-    return [
-      ...jsonFields(files, checker),
-      ...withLevel('kind', files, checker).map((kind): Name => ['event', kind]),
-      ...withLevel('code', ofMembers, checker).map((code): Name => ['problem', code]),
-      ...routes(files, checker),
-    ];
+    return work(files, checker);
   } finally {
     api.close();
   }
@@ -95,7 +118,7 @@ function jsonFields(files: SourceFile[], checker: Checker): Name[] {
 }
 
 /** This field of each object with a `level`, and the arguments that reach it through a parameter. */
-function withLevel(field: string, files: SourceFile[], checker: Checker): string[] {
+function withLevel(field: string, files: SourceFile[], checker: Checker): Leveled[] {
   function values(node: Node): string[] {
     const literals = variants(checker.getTypeAtLocation(node)!).flatMap((type) =>
       type.isStringLiteralType() ? [type.value] : [],
@@ -116,16 +139,21 @@ function withLevel(field: string, files: SourceFile[], checker: Checker): string
     }
     return [];
   }
+  const valuesOf = (property: Node): string[] =>
+    values(
+      is.isPropertyAssignment(property)
+        ? property.initializer
+        : (property as Node & { name: Node }).name,
+    );
   return files
     .filter(({ text }) => text.includes('level'))
     .flatMap((file) => find(file, is.isObjectLiteralExpression))
-    .filter(({ properties }) => properties.some((property) => nameOf(property) === 'level'))
-    .flatMap(({ properties }) => properties.filter((property) => nameOf(property) === field))
-    .flatMap((kind) =>
-      values(
-        is.isPropertyAssignment(kind) ? kind.initializer : (kind as Node & { name: Node }).name,
-      ),
-    );
+    .flatMap(({ properties }) => {
+      const [name, level] = [field, 'level'].map((key) =>
+        properties.find((property) => nameOf(property) === key),
+      );
+      return name && level ? { names: valuesOf(name), levels: valuesOf(level) } : [];
+    });
 }
 
 /** The keys of the type `Calls`, which the agents' server and their clients are checked against. */

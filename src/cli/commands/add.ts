@@ -31,10 +31,10 @@ function backups(parent: Command, summary: string): void {
     .argument('<repository>', 'a folder that the hosts share, or s3://BUCKET/PREFIX')
     .option(
       '--keep-days <count>',
-      'delete what is not needed to restore this many days (default: delete nothing)',
+      'delete the backups and WAL that are not needed to restore this many days (default: delete nothing)',
       (text) => parseCount(text, '--keep-days', 1, 36_500),
     )
-    .option('-g, --group <name>', 'the group, where the cluster has several');
+    .option('-g, --group <name>', 'the group, if the cluster has several');
   command.example('pgorbit add backup /srv/backups --keep-days 14');
   command.run<{ group?: string; keepDays?: number }>(
     async (context, [to = ''], { group, keepDays }) => {
@@ -60,7 +60,7 @@ function database(parent: Command, summary: string): void {
     .sub('database', summary)
     .description(`Add ${summary}.`)
     .argument('<name>', 'the name of the database and of its owner')
-    .option('-g, --group <name>', 'the group, where the cluster has several');
+    .option('-g, --group <name>', 'the group, if the cluster has several');
   command.example('pgorbit add database shop');
   command.run<{ group?: string }>(async (context, [name], { group }) => {
     const { added, changes, status } = await addDatabase(context, name!, group);
@@ -80,7 +80,7 @@ function node(parent: Command, what: 'datanode' | 'coordinator', summary: string
     .option('-n, --name <name>', `its name (default: the next free ${prefix}1, ${prefix}2, …)`)
     .option('--host <host>', `${whose} host (default: the least used one)`)
     .option('-p, --port <port>', `${whose} port (default: a free one)`, asPort)
-    .option('-g, --group <name>', 'the gtm, where the cluster has several');
+    .option('-g, --group <name>', 'the gtm, if the cluster has several');
   command.example(`pgorbit add ${what}\npgorbit add ${what} --name ${prefix}4 --host h2`);
   command.run<Options>(async (context, _operands, options) => {
     const { added, changes, status } = await addNode(context, what, options);
@@ -104,21 +104,21 @@ function kind(parent: Command, role: NewMember['role'], summary: string): void {
       `the port of ${role === 'logger' ? 'the logger' : 'PostgreSQL'} (default: a free one)`,
       asPort,
     )
-    .option('-g, --group <name>', 'the group, where the cluster has several')
+    .option('-g, --group <name>', 'the group, if the cluster has several')
     .option(
       '--path <folder>',
-      `its folder${role === 'replica' ? ', in a group with local storage' : ''} (default: in the home of its agent)`,
+      `its folder${role === 'replica' ? ', in a group with local storage' : ''} (default: in the folder of its agent)`,
     );
   if (role !== 'logger')
     command.option('--will-reindex', 'accept a host whose PostgreSQL sorts text in another order');
   if (role === 'standby') {
     command
       // Unlike other former names, this one has always been allowed beside an equal --group.
-      .addOption(new Option('--from <group>').hideHelp())
-      .option('--volume <name>', 'its own volume, one of the manifest')
+      .addOption(new Option('--from <group>', '--group').hideHelp())
+      .option('--volume <name>', 'a volume of the manifest on which it is stored')
       .option(
         '--source <member>',
-        'the source of its WAL and data: a member, or primary, replica, logger (default: the primary)',
+        'the source of its WAL and data: the name of a member, or the role primary, replica, standby or logger (default: the primary)',
       )
       .option('--rate <size>', 'the maximum rate of the copy per second, such as 50MB', asRate);
   }

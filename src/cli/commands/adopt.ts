@@ -37,35 +37,41 @@ export const define: Define = (command) => {
   command
     .argument(
       '[uri]',
-      'the running server and a superuser, as for psql; the password may be in PGPASSWORD',
+      'the connection URI of a superuser on the running server; the password may be in PGPASSWORD',
     )
-    .argument('[manifest]', "the cluster's hosts and members; the server's settings are added")
+    .argument(
+      '[manifest]',
+      "a manifest with the new cluster's hosts and members, to which the server's settings are added",
+    )
     .option(
       '--dry-run',
       'print the obstacles, the differences and the manifest, and change nothing',
     )
-    .option('--finish', 'have the old server stopped, verify its last WAL, and accept writes')
+    .option(
+      '--finish',
+      'wait until the old server has stopped, verify its last WAL, and accept writes',
+    )
     .option(
       '--stop-command <command>',
-      'a shell command that stops the old server (default: wait for you)',
+      'with --finish: a shell command that stops the old server (default: you stop it yourself)',
     )
-    .option('--discard-unlogged', 'finish although unlogged tables lose their rows')
+    .option('--discard-unlogged', 'with --finish: accept that unlogged tables lose their rows')
     .option(
       '--accept-changes',
-      "finish without the later changes of the old server's settings and rules",
+      'with --finish: leave behind the settings and rules that have changed on the old server since the adoption began',
     )
     .option(
       '--accept-standbys',
-      'finish although Patroni could promote another node; you prevent that',
+      'with --finish: go on although Patroni could promote another node, which you must then prevent yourself',
     )
     .option(
       '--standby <host:port>',
-      'a standby of the old server, to check that it was not promoted',
+      'with --finish: check that this standby of the old server was not promoted; can be repeated',
       collect,
     )
     .option(
       '--stopped-at <lsn>',
-      'the "Latest checkpoint location" of the stopped server, by pg_controldata',
+      'with --finish: the "Latest checkpoint location" that pg_controldata prints for the stopped server',
     )
     .option('--abandon', 'remove the slot from the old server, and destroy the unfinished cluster');
   command.example(

@@ -28,7 +28,7 @@ export const define: Define = (command) => {
       '--join <token>',
       'join the cluster that issued the token, then run in the background; `-` reads the token from standard input, `@FILE` from a file',
     )
-    .option('--foreground', 'with --join: run here')
+    .option('--foreground', 'with --join: run the agent in the foreground')
     .option('--background', 'start the agents of this machine, replace outdated ones, and return')
     .option(
       '--container',
@@ -36,10 +36,10 @@ export const define: Define = (command) => {
     )
     .option(
       '--check',
-      'exit with 0 if the members and routers of this machine serve, and else with 1',
+      'exit with 0 if the members and routers of this machine are working, and otherwise with 1',
     )
-    .option('--home <folder>', 'another PGORBIT_HOME')
-    .option('--host <name>', 'the host whose agent to run (default: the only one here)');
+    .option('--home <folder>', 'use this folder instead of PGORBIT_HOME')
+    .option('--host <name>', 'the host whose agent to run (default: the only one on this machine)');
   command.example(
     'pgorbit agent --join pgorbit-join-…\npgorbit agent --background\npgorbit agent --home /var/lib/pgorbit --cluster shop --host h1',
   );
@@ -128,9 +128,9 @@ function installService(command: Command): void {
     .option('--print', 'print the units, and write nothing')
     .option(
       '--folder <folder>',
-      'where units go (default: /etc/systemd/system, or ~/.config/systemd/user without root)',
+      'where the units are written (default: /etc/systemd/system, or ~/.config/systemd/user without root)',
     )
-    .option('--host <name>', 'one host alone');
+    .option('--host <name>', 'write only the unit of this host');
   command.example(
     'pgorbit agent install-service --print\nsudo pgorbit agent install-service --now',
   );

@@ -29,7 +29,7 @@ interface RemoveOptions extends StoredOptions {
 export function remove(command: Command): void {
   storedOptions(
     command
-      .argument('[backup]', 'its name')
+      .argument('[backup]', 'the backup to remove')
       .option('--keep <count>', 'keep this number of the newest backups, and remove the others')
       .option('--expired', 'remove what `keep` in the manifest does not keep')
       .option('--dry-run', 'only show what would be removed, and why the rest would stay')
@@ -131,7 +131,7 @@ async function policyOf(control: Control, system: SystemFolder): Promise<Policy>
 }
 
 export function pin(command: Command, pinned: boolean): void {
-  storedOptions(command.argument('<backup>', 'its name, or latest'));
+  storedOptions(command.argument('<backup>', 'the name of the backup, or latest'));
   command.example(`pgorbit backup ${pinned ? 'pin' : 'unpin'} 20261121T103000Z-full`);
   command.run<StoredOptions>(async (context, [wanted], options) => {
     const system = await findSystem(context, options, wanted);

@@ -20,9 +20,11 @@ interface Options extends StoredOptions, CheckOptions {
 
 export function verify(command: Command): void {
   checkOptions(
-    jobsOption(storedOptions(command.argument('[backup]', 'its name, or latest', 'latest')))
+    jobsOption(
+      storedOptions(command.argument('[backup]', 'the name of the backup, or latest', 'latest')),
+    )
       .option('--restore', 'restore it into a temporary copy, and run amcheck and the checks there')
-      .option('--dir <folder>', 'where the copy is made (default: PGORBIT_HOME)'),
+      .option('--dir <folder>', 'with --restore: where the copy is made (default: PGORBIT_HOME)'),
   );
   command.example(
     "pgorbit backup verify\npgorbit backup verify --repo /srv/backups\npgorbit backup verify --restore -d shop -c 'select count(*) > 0 from orders'",

@@ -34,17 +34,23 @@ interface TakeOptions extends DestinationOptions {
 
 export const define: Define = (command) => {
   repositoryOptions(
-    command.argument('[group]', 'the group (default: the only one, or all of a sharded cluster)'),
+    command.argument(
+      '[group]',
+      'the group (default: the only one, or all groups of a sharded cluster)',
+    ),
     'to',
   )
-    .option('-g, --group <name>', 'the same as the argument, also for a name such as archive')
+    .option(
+      '-g, --group <name>',
+      'the same as the argument; it also works for a group with the name of a subcommand',
+    )
     .option(
       '--source <member>',
       'the member to copy: primary, replica, or a name (default: the primary, unless it is damaged)',
     )
     .option(
       '--incremental',
-      'only what changed since an earlier backup (PostgreSQL 17 and later, with summarize_wal = on)',
+      'copy only what has changed since an earlier backup (PostgreSQL 17 and later, with `summarize_wal = on`)',
     )
     .option(
       '--parent <backup>',
@@ -54,14 +60,14 @@ export const define: Define = (command) => {
     .option('--rate <size>', 'the maximum rate of the copy per second, such as 50MB')
     .option(
       '--checkpoint <pace>',
-      'fast (the default) begins at once; spread spares the source, and waits up to checkpoint_timeout',
+      'fast, which begins at once, or spread, which spares the source a burst of writes and waits up to checkpoint_timeout (default: fast)',
     );
   jobsOption(compressOption(command, "the manifest's, or none"))
     .option('--bundle', 'store the files in a few large ones; compression and encryption do so too')
     .option('--new-repository', "create the manifest's repository again, after it was lost")
     .option(
       '--take-over',
-      'continue the backups of the cluster from which this one was restored, which is gone',
+      'continue the backups of the lost cluster from which this one was restored',
     );
   command.example(
     'pgorbit backup\npgorbit backup --compress zstd --key-file backup.key --repo /srv/backups\npgorbit backup --repo s3://backups/shop --source replica --rate 50MB\npgorbit backup --incremental --repo /srv/backups',
@@ -129,7 +135,7 @@ export const define: Define = (command) => {
  */
 function archive(command: Command): void {
   repositoryOptions(command.argument('[group]', 'the group (default: the only one)'), 'to', '')
-    .option('--source <role>', 'whose WAL: primary (the default) or logger')
+    .option('--source <role>', 'the source of the WAL: primary or logger (default: primary)')
     .option('--forget', 'stop archiving: drop the replication slot, so that no WAL is kept for it');
   compressOption(command, 'none');
   command.example(

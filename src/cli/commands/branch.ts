@@ -68,8 +68,11 @@ function create(command: Command): void {
     .option('--at <target>', 'restore a backup to this target, as with `restore --at`');
   beforeOption(command, 'at', 'source', 'from')
     .option(...TTL)
-    .option('-g, --group <name>', 'the group, where the cluster has several')
-    .option('--host <name>', 'where it runs (default: with its member, or where WAL is archived)')
+    .option('-g, --group <name>', 'the group, if the cluster has several')
+    .option(
+      '--host <name>',
+      'the host on which it runs (default: that of a member that is cloned or named by --source, or else the host that archives WAL, or that of the primary)',
+    )
     .option('--port <number>', 'its port (default: the first free one from 8433)', (text) =>
       parseCount(text, '--port', PRIVILEGED_PORTS, 65_535),
     );

@@ -25,11 +25,14 @@ interface Options {
 export const define: Define = (command) => {
   // The options have no defaults here, because these would override those of `token`.
   command
-    .option('--role <role>', 'operator (the default), or viewer, who changes nothing')
-    .option('--name <name>', 'who logs in, for events (default: "invited by" and your name)')
+    .option('--role <role>', 'operator or viewer; a viewer can change nothing (default: operator)')
+    .option(
+      '--name <name>',
+      'the name under which events record this login (default: "invited by" and your name)',
+    )
     .option('--host <name>', 'the control host that serves it (default: the first that answers)')
-    .option('--ttl <span>', 'how long the link is valid (default: 10min)')
-    .option('--no-open', 'only print the link');
+    .option('--ttl <span>', 'how long the link is valid, up to 12h (default: 10min)')
+    .option('--no-open', 'print the link without opening a browser');
   command.example('pgorbit console\npgorbit console --role viewer --host h2 --no-open');
   command.run<Options & { name?: string; host?: string; open: boolean }>(
     async (context, _operands, options) => {
@@ -62,8 +65,11 @@ export const define: Define = (command) => {
 function token(command: Command): void {
   command
     .argument('<name>', 'its name in lists and events')
-    .option('--role <role>', 'viewer (the default), or operator, who also starts actions')
-    .option('--ttl <span>', 'how long it is valid (default: 90d)');
+    .option(
+      '--role <role>',
+      'viewer or operator; only an operator can start actions (default: viewer)',
+    )
+    .option('--ttl <span>', 'how long the token is valid, up to 3650d (default: 90d)');
   command.example('pgorbit console token deploy --role operator --ttl 30d');
   command.run<Options>(async (context, [name = ''], options) => {
     if (!/^[a-z\d][\w.-]{0,62}$/i.test(name))
@@ -102,7 +108,7 @@ function tokens(command: Command): void {
 }
 
 function revoke(command: Command): void {
-  command.argument('<name>', 'the token').example('pgorbit console revoke deploy');
+  command.argument('<name>', 'the name of the token').example('pgorbit console revoke deploy');
   command.run(async (context, [name = '']) => {
     const unconfirmed = await revokeToken(context, name);
     warnOf(context, unconfirmed, 'may accept the token until it is in touch with the others again');

@@ -5,7 +5,7 @@ import { askUser } from '../confirm.ts';
 import type { Context } from '../context.ts';
 
 export const define: Define = (command) => {
-  command.option('-y, --yes', 'do not ask');
+  command.option('-y, --yes', 'do not ask for confirmation');
   command.example('pgorbit destroy --yes');
   command.run<{ yes?: boolean }>(async (context, _operands, options) => {
     const result = await destroy(context, async (name) => {

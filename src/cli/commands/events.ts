@@ -17,7 +17,10 @@ const POLL_MS = 300;
 export const define: Define = (command) => {
   command
     .option('-f, --follow', 'keep printing new events until Ctrl-C')
-    .option('--since <when>', 'a span such as 10min, or a time such as 2026-01-31T12:00')
+    .option(
+      '--since <when>',
+      'print only the events of a recent span such as 10min, or from a time such as 2026-01-31T12:00 on',
+    )
     .option('-n, --number <count>', 'print only this number of the latest events');
   command.example('pgorbit events --since 1h\npgorbit events -f');
   command.run<Options>(async (context, _operands, options) => {

@@ -79,14 +79,14 @@ const withLeaving = (command: Command): Command =>
   command
     .option(
       '--keep-credentials',
-      'change passwords and authority later: `pgorbit rotate credentials`',
+      'leave the change of the passwords and the authority to a later `pgorbit rotate credentials`',
     )
-    .option('-y, --yes', 'do not ask');
+    .option('-y, --yes', 'do not ask for confirmation');
 
 function remove(command: Command): void {
   command
     .argument('<name>', 'the host')
-    .option('--force', 'if it does not answer: remove it with its members');
+    .option('--force', 'remove a host that does not answer, together with its members');
   withLeaving(command).example('pgorbit host remove h2\npgorbit host remove h3 --force');
   command.run<Leaving & { force?: boolean }>(async (context, [name = ''], options) => {
     const { force = false, keepCredentials = false } = options;
@@ -100,7 +100,7 @@ function remove(command: Command): void {
 function replace(command: Command): void {
   command
     .argument('<name>', 'a host that does not answer')
-    .option('--address <address>', 'that of the new machine (default: the same)')
+    .option('--address <address>', 'the address of the new machine (default: the same)')
     .option('-p, --port <port>', "its agent's port (default: the same)", asPort);
   withLeaving(withTtl(command)).example(
     'pgorbit host replace h3\npgorbit host replace h3 --address 10.0.0.9 --keep-credentials',
@@ -126,7 +126,10 @@ function replace(command: Command): void {
 }
 
 function adminToken(command: Command): void {
-  withTtl(command).option('--name <name>', 'who logs in, for events (default: a random name)');
+  withTtl(command).option(
+    '--name <name>',
+    'the name under which events record this login (default: a random name)',
+  );
   command.example('pgorbit host admin-token --name ann');
   command.run<{ ttl: string; name?: string }>(async (context, _operands, options) => {
     const invitation = await inviteAdmin(context, ttlOf(options), options.name);

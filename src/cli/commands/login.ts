@@ -5,7 +5,7 @@ import { logIn } from '../../control/hosts/join.ts';
 export const define: Define = (command) => {
   command.argument(
     '<token>',
-    'what `pgorbit host admin-token` printed where the cluster is managed; `-` reads it from standard input, `@FILE` from a file',
+    'the token that `pgorbit host admin-token` has printed; `-` reads it from standard input, `@FILE` from a file',
   );
   command.example('pgorbit login pgorbit-login-…\npgorbit login @token.txt');
   command.run(async (context, [token = '']) => {

@@ -29,7 +29,7 @@ export const define: Define = (command) => {
       '[member]',
       'the member, group/member, a coordinator, or router@HOST (default: the primary)',
     )
-    .option('-g, --group <name>', 'the group, where the cluster has several')
+    .option('-g, --group <name>', 'the group, if the cluster has several')
     .option('-f, --follow', 'keep printing new lines until Ctrl-C')
     .option('-n, --lines <count>', 'begin with this number of lines from the end', '50');
   command.example('pgorbit logs\npgorbit logs n2 -f -n 0\npgorbit logs co1');

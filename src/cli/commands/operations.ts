@@ -21,8 +21,8 @@ const render = (operations: readonly Envelope[]): string =>
 export const define: Define = (command) => {
   command
     .argument('[id]', 'one operation (default: those that run, and the last that have ended)')
-    .option('-f, --follow', 'wait for its end, and fail if it fails')
-    .option('--cancel', 'cancel it, and wait for its end');
+    .option('-f, --follow', 'wait until the operation has ended, and fail if it has failed')
+    .option('--cancel', 'cancel the operation, and wait until it has ended');
   command.example('pgorbit operations\npgorbit operations backup-1f0c62d4 --cancel');
   command.run<{ follow?: boolean; cancel?: boolean }>(async (context, [id], { follow, cancel }) => {
     const { out, progress, signal } = context;

@@ -16,9 +16,12 @@ interface Options {
 }
 
 export const define: Define = (command) => {
-  command.option('--generate', 'a random password, which `pgorbit uri` prints');
+  command.option('--generate', 'set a random password, which `pgorbit uri` then prints');
   command.option('-U, --user <role>', 'the role (default: the superuser)');
-  command.option('-g, --group <name>', 'with --user: its group, where the cluster has several');
+  command.option(
+    '-g, --group <name>',
+    'with --user: the group of the role, if the cluster has several',
+  );
   command.example(
     'pgorbit password\npgorbit password --user app --generate\npgorbit password < password.txt',
   );

@@ -25,7 +25,7 @@ export const define: Define = (command) => {
     )
     .option(
       '--as <name>',
-      "for a standby, or the only copy that is left: the new cluster's name (default for a standby: CLUSTER-MEMBER)",
+      "for a standby, or the only copy that is left: the new cluster's name (default: CLUSTER-MEMBER for a standby)",
     )
     .option(
       '--force',

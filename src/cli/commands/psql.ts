@@ -26,7 +26,7 @@ export const define: Define = (command) => {
     .argument('[args...]', "psql's own options and operands")
     .option('-m, --member <name>', 'connect to this member (default: the primary)')
     .option('--endpoint <name>', 'in a sharded cluster, the coordinator (default: any)')
-    .option('--group <name>', 'the group, where the cluster has several')
+    .option('--group <name>', 'the group, if the cluster has several')
     .passThroughOptions()
     .allowUnknownOption();
   command.example("pgorbit psql\npgorbit psql --member n2 -- -c 'select pg_is_in_recovery()'");

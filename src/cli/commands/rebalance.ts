@@ -14,7 +14,7 @@ export const define: Define = (command) => {
   command
     .argument('[table...]', 'the tables (default: all)')
     .option('-d, --db <name>', 'the database (default: all, or postgres if tables are named)')
-    .option('-g, --group <name>', 'the gtm, where the cluster has several')
+    .option('-g, --group <name>', 'the gtm, if the cluster has several')
     .option('--dry-run', 'show what would move, and change nothing');
   command.example('pgorbit rebalance\npgorbit rebalance --db shop orders');
   command.run<{ db?: string; group?: string; dryRun?: boolean }>(

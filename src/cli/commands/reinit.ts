@@ -22,6 +22,9 @@ export function reinitArguments(command: Command): void {
       'the member to copy (default: its upstream, unless that is damaged)',
     )
     .formerly('from')
-    .option('--force', 'also if the copy may not fit, or commits need its vote and so wait for it');
+    .option(
+      '--force',
+      'go on even if the copy may not fit, or if commits need the vote of this member and would wait for it',
+    );
   command.example('pgorbit reinit n2\npgorbit reinit n2 --source n3');
 }

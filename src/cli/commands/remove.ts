@@ -7,7 +7,7 @@ export const define: Define = (command) => {
     '<member...>',
     'a member, group/member, a datanode or a coordinator; several are removed together',
   );
-  command.option('-y, --yes', 'do not ask; a script is never asked');
+  command.option('-y, --yes', 'do not ask for confirmation; a script is never asked');
   command.example('pgorbit remove n3\npgorbit remove dn3');
   command.run<{ yes?: boolean }>(async (context, operands, options) => {
     // commander passes the operands of a variadic argument as one array.

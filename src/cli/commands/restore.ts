@@ -36,7 +36,7 @@ export const define: Define = (command) => {
   storedOptions(
     command.argument(
       '[backup]',
-      'its name, or latest: the newest that ended before the target',
+      'the name of the backup, or latest for the newest one that ended before the target',
       'latest',
     ),
   )
@@ -51,13 +51,17 @@ export const define: Define = (command) => {
     .option('--discard', 'delete the data that restores in place have kept')
     .option(
       '--at <target>',
-      "a time ('2026-11-21 11:30:00+01', '10 minutes ago'), a WAL position, a transaction ('xid 1234', 'before xid 1234'), the name of a restore point, end (of the backup), or latest (the default)",
+      "a time ('2026-11-21 11:30:00+01', '10 minutes ago'), a WAL position, a transaction ('xid 1234', 'before xid 1234'), the name of a restore point, end for the end of the backup, or latest (default: latest)",
     )
     .formerly('to');
   beforeOption(command, 'at', 'to', 'timeline', 'undo', 'discard')
-    .option('--timeline <number>', 'the one to follow (default: where the cluster was)', asTimeline)
+    .option(
+      '--timeline <number>',
+      'the timeline to follow (default: the one on which the cluster was)',
+      asTimeline,
+    )
     .option('-p, --port <port>', 'with --as: the port of PostgreSQL (default: a free one)', asPort)
-    .option('-y, --yes', 'do not ask');
+    .option('-y, --yes', 'do not ask for confirmation');
   jobsOption(command);
   command.example(
     "pgorbit restore --as rescue\npgorbit restore --repo /srv/backups --as rescue --at '2026-11-21 11:30:00'\npgorbit restore --in-place --at '10 minutes ago'\npgorbit restore --manifest shop.yaml --take-over",

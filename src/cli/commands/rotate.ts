@@ -32,7 +32,7 @@ function certificates(command: Command): void {
 }
 
 function credentials(command: Command): void {
-  command.option('-y, --yes', 'do not ask').example('pgorbit rotate credentials');
+  command.option('-y, --yes', 'do not ask for confirmation').example('pgorbit rotate credentials');
   command.run<{ yes?: boolean }>(async (context, _operands, options) => {
     const consequence =
       'applications will need the new URI (`pgorbit uri`) and the new ca.crt, and other command lines have to log in again';

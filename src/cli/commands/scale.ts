@@ -10,7 +10,7 @@ const MOST = 15;
 
 export const define: Define = (command) => {
   command
-    .argument('[group]', 'the group, where the cluster has several')
+    .argument('[group]', 'the group, if the cluster has several')
     .requiredOption('-r, --replicas <count>', 'the number of replicas, not counting the primary');
   command.example('pgorbit scale --replicas 5\npgorbit scale main --replicas 1');
   command.run<{ replicas: string }>(async (context, [group], options) => {

@@ -14,7 +14,7 @@ export const define: Define = (command) => {
   command
     .argument(
       '[words...]',
-      '[group] name=value …; `name=` goes back to the default; none lists the settings',
+      'a group, if the cluster has several, and then assignments of the form `name=value`',
     )
     .option(
       '--no-restart',

@@ -15,7 +15,7 @@ export const define: Define = (command) => {
 function switchover(command: Command): void {
   command.option(
     '-t, --to <cluster>',
-    'the new primary site (default: the standby site); naming the site that is handing over cancels the hand-over',
+    'the new primary site; naming the site that is handing over cancels the hand-over (default: the standby site)',
   );
   command.example('pgorbit site switchover\npgorbit site switchover --cluster shop --to shop-b');
   command.run<{ to?: string }>(async (context, _operands, { to }) => {

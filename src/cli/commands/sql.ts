@@ -29,17 +29,17 @@ export const define: Define = (command) => {
   command
     .option(
       '-c, --command <sql>',
-      'the statement; may be given several times (default: statements from standard input)',
+      'the SQL to run; can be repeated (default: statements from standard input)',
       (sql) => sources.push({ sql }),
     )
     .option(
       '-f, --file <file>',
-      'a file with statements, or `-` for standard input; may be given several times',
+      'a file with statements, or `-` for standard input; can be repeated',
       (file) => sources.push({ file }),
     )
     .option('-m, --member <name>', 'the member that runs it (default: the primary)')
     .option('-e, --endpoint <name>', 'in a sharded cluster, the coordinator (default: any)')
-    .option('-g, --group <name>', 'the group, where the cluster has several')
+    .option('-g, --group <name>', 'the group, if the cluster has several')
     .option('-d, --db <name>', 'the database', 'postgres');
   command.example(
     "pgorbit sql -c 'select * from pg_stat_replication'\npgorbit sql --member n2 -f report.sql",

@@ -32,10 +32,13 @@ function follow(command: Command): void {
     )
     .option(
       '-n, --name <name>',
-      'the name of the new standby (default: that of the old member, where it is free)',
+      'the name of the new standby (default: that of the old member, if it is free)',
     )
-    .option('--host <host>', 'the host that it runs on, one of this machine')
-    .option('-g, --group <name>', 'the group that it follows, where the cluster has several');
+    .option(
+      '--host <host>',
+      'the host that it runs on, which must be on this machine (default: the host with the name of the old one, or else the one with the fewest members)',
+    )
+    .option('-g, --group <name>', 'the group that it follows, if the cluster has several');
   command.example('pgorbit standby follow shop --cluster dr');
   command.run<Omit<FollowRequest, 'old'>>(async (context, [old = ''], options) => {
     const { name, from, outcome } = await followWith(context, { ...options, old });

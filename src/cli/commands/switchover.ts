@@ -7,7 +7,7 @@ export const define: Define = (command) => {
   command
     .argument('[member]', 'the new primary (default: the replica that has the most WAL)')
     .option('-t, --to <member>', 'the same as the argument')
-    .option('-g, --group <name>', 'the group, where the cluster has several');
+    .option('-g, --group <name>', 'the group, if the cluster has several');
   command.example('pgorbit switchover\npgorbit switchover n2');
   command.run<{ to?: string; group?: string }>(async (context, [named], { to = named, group }) => {
     if (named !== undefined && named !== to)

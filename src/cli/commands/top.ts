@@ -24,11 +24,11 @@ interface Options {
 
 export const define: Define = (command) => {
   command
-    .option('--group <name>', 'only this group')
-    .option('-m, --member <name>', 'only this member, or group/member')
-    .option('-d, --db <name>', 'only this database')
-    .option('--sort <order>', 'statements by total (default), mean, calls or rows')
-    .option('--once', 'print everything once, as without a terminal');
+    .option('--group <name>', 'show only this group')
+    .option('-m, --member <name>', 'show only this member, or group/member')
+    .option('-d, --db <name>', 'show only this database')
+    .option('--sort <order>', 'sort the statements by total, mean, calls or rows (default: total)')
+    .option('--once', 'print everything once, as happens without a terminal');
   command.example('pgorbit top\npgorbit top --json | jq .counts\npgorbit top end 3fa91c07be');
   command.run<Options>(async (context, _operands, { group, member, db, sort, once }) => {
     const { out, env, style } = context;

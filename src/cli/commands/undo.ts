@@ -38,7 +38,7 @@ interface Options extends StoredOptions {
 
 const withRepository = (command: Command): Command =>
   repositoryOptions(
-    command.option('-g, --group <name>', 'the group, where the cluster has several'),
+    command.option('-g, --group <name>', 'the group, if the cluster has several'),
     null,
   );
 
@@ -134,16 +134,16 @@ export const define: Define = (command) => {
     .option('--merge', 'also put the rows back into the tables that exist')
     .option(
       '--skip-conflicts',
-      'with --merge: leave out what others have changed too, and merge the rest',
+      'with --merge: leave out the rows that others have changed since, and merge the rest',
     )
     .option('--table <name>', 'bring back only this table; can be repeated', tableOption('--table'))
     .option(
       '--trust-schema <name>',
-      "keep it on the owners' search paths, although others can create objects in it; can be repeated",
+      "keep this schema on the search paths of the tables' owners, although others can create objects in it; can be repeated",
       tableOption('--trust-schema'),
     )
     .option('--sql', "print only the SQL with which the tables' owner merges by hand")
-    .option('-y, --yes', 'do not ask');
+    .option('-y, --yes', 'do not ask for confirmation');
   withRepository(command).example(
     'pgorbit undo ls\npgorbit undo 1-3000A28 --merge\npgorbit undo 1-3000A28 1-3000F10 --merge\npgorbit undo 1-3000A28 --table orders --yes',
   );
@@ -178,20 +178,23 @@ function parseSince(text: string, now: number): number {
 
 function list(command: Command): void {
   command
-    .option('--since <when>', 'a time span such as 2h or 7d, or a time (default: 1d)')
+    .option(
+      '--since <when>',
+      'how far to look back: a time span such as 2h or 7d, or a time (default: 1d)',
+    )
     .option(
       '--table <name>',
-      'only those that concern this table, however few rows',
+      'list only the transactions that concern this table',
       tableOption('--table'),
     )
     .option(
       '--exclude-table <name>',
-      'list none because of this table; can be repeated',
+      'ignore what has happened to this table when choosing the transactions; can be repeated',
       tableOption('--exclude-table'),
     )
     .option(
       '--rows <count>',
-      `list a DELETE or UPDATE from this many rows of a table on (default: ${LEAST_ROWS}, or 1 with --table)`,
+      `list a DELETE or UPDATE only if it has changed at least this many rows of a table (default: ${LEAST_ROWS}, or 1 with --table)`,
       (text) => parseCount(text, '--rows', 1, 1e12),
     );
   withRepository(command).example(

@@ -53,7 +53,7 @@ export const define: Define = (command) => {
   command
     .argument(
       '[manifest]',
-      `the manifest (default: ./${DEFAULT_FILE}, else the cluster that is here already, else a demo)`,
+      `the manifest (default: ./${DEFAULT_FILE}, or else the manifest of the existing cluster, or else a demo)`,
     )
     .option('--dry-run', 'print what would change, and change nothing')
     .option('--no-restart', 'do not restart members if a changed setting requires it')

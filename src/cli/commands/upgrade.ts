@@ -8,16 +8,26 @@ import { parseCount } from '../quantities.ts';
 export const define: Define = (command) => {
   command
     .argument('[version]', 'the minor release, such as 18.7 (default: the installed one)')
-    .option('-g, --group <name>', 'only this group, for a minor release or --discard')
+    .option('-g, --group <name>', 'act only on this group; not with --major or --rollback')
     .option('--major <version>', 'upgrade the data to this major version', asMajor)
-    .option('--bin <folder>', "with --major: the new version's programs on every host")
+    .option(
+      '--bin <folder>',
+      "with --major: the folder that has the new version's programs on every host",
+    )
     .option('--rehearse', 'with --major: upgrade a copy, and forecast the pause')
-    .option('-j, --jobs <number>', "with --major: pg_upgrade's processes", asJobs)
+    .option(
+      '-j, --jobs <number>',
+      'with --major: the number of processes that pg_upgrade uses (default: one for each core, up to 8)',
+      asJobs,
+    )
     .option('--will-reindex', 'with --major: accept indexes that you must rebuild afterwards')
     .option('--rollback', 'return to the data from before the last major upgrade')
-    .option('--accept-loss', "give up what --major can't carry over, or what --rollback drops")
+    .option(
+      '--accept-loss',
+      "accept the loss of what --major can't carry over, or of what --rollback discards",
+    )
     .option('--discard', 'delete the data that major upgrades and restores have kept')
-    .option('-y, --yes', 'with --discard: do not ask');
+    .option('-y, --yes', 'with --discard: do not ask for confirmation');
   command.example(
     'pgorbit upgrade\npgorbit upgrade 18.7\npgorbit upgrade --major 18 --rehearse\npgorbit upgrade --major 18',
   );

@@ -44,16 +44,19 @@ export const define: Define = (command) => {
       '-d, --db <name>',
       "the database (default: the role's only one in the manifest, or postgres)",
     )
-    .option('--format <form>', 'uri (the default), env for a shell or a .env file, or jdbc')
-    .option('--ca <file>', "verify the server with this file, the client's copy of `pgorbit ca`")
-    .option('-m, --member <name>', 'the URI of this member alone')
+    .option('--format <form>', 'uri, env for a shell or a .env file, or jdbc (default: uri)')
+    .option(
+      '--ca <file>',
+      'have the client verify the server with this file, which is its copy of the output of `pgorbit ca`',
+    )
+    .option('-m, --member <name>', 'name only this member')
     .option(
       '-e, --endpoint <which>',
-      'rw: reads and writes (the default); ro: reads; split: both, reads from replicas; or a coordinator',
+      'rw for reads and writes, ro for reads, split for both with reads sent to replicas, or the name of a coordinator (default: rw)',
     )
-    .option('-g, --group <name>', 'the group, where the cluster has several')
+    .option('-g, --group <name>', 'the group, if the cluster has several')
     .option('--all-hosts', 'name the routers of all hosts; not every driver can parse that')
-    .option('--balance', 'with --endpoint ro: pick a replica at random (libpq 16 and later)');
+    .option('--balance', 'with `--endpoint ro`: pick a replica at random (libpq 16 and later)');
   command.example(
     'psql "$(pgorbit uri --user shop --db shop)"\npgorbit uri --user shop --ca /etc/shop/ca.crt --format env\npgorbit uri --endpoint ro --db shop',
   );

@@ -9,7 +9,7 @@ const lineOf = ({ database, table, message, repaired, refusal }: Fault): string 
 export const define: Define = (command) => {
   command
     .option('-d, --db <name>', 'the database (default: all)')
-    .option('-g, --group <name>', 'the gtm, where the cluster has several')
+    .option('-g, --group <name>', 'the gtm, if the cluster has several')
     .option('--repair', 'make all copies equal to the first, and move misplaced rows');
   command.example('pgorbit verify\npgorbit verify --db shop --repair');
   command.run<{ db?: string; group?: string; repair?: boolean }>(

@@ -26,10 +26,13 @@ export const define: Define = (command) => {
 
 function create(command: Command): void {
   command
-    .argument('<path>', 'where the volume is mounted; its image is the file PATH.img')
-    .requiredOption('-s, --size <size>', 'such as 10GB; allocated in full')
-    .option('--fs <type>', 'btrfs (attaches replicas fastest) or xfs (writes fastest)')
-    .option('--image <file>', 'the image file, elsewhere than PATH.img');
+    .argument('<path>', 'the folder on which the volume is mounted')
+    .requiredOption('-s, --size <size>', 'the size, such as 10GB, which is allocated in full')
+    .option(
+      '--fs <type>',
+      'btrfs, which attaches replicas fastest, or xfs, which writes fastest (default: btrfs, or xfs if only that is available)',
+    )
+    .option('--image <file>', 'the image file (default: PATH.img)');
   command.example('pgorbit volume create /srv/pgorbit --size 10GB');
   command.run<{ size: string; fs?: string; image?: string }>(
     async (context, [path = ''], options) => {

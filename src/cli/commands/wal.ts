@@ -11,7 +11,7 @@ export const define: Define = (command) => {
 function walCommand(parent: Command, name: string, summary: string): Command {
   return parent
     .sub(name, summary)
-    .argument('[path]', 'a folder with WAL: pg_wal, a data directory, the folder of a logger')
+    .argument('[path]', 'a folder with WAL: pg_wal, a data directory, or the folder of a logger')
     .option(
       '-m, --member <name>',
       'the WAL of this member, or group/member, which runs on this machine',

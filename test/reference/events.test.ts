@@ -1,0 +1,93 @@
+/** docs/events.md has every kind of event that the code can record, with its levels. */
+import { expect, it } from 'vitest';
+import type { Operation } from '../../src/model/record.ts';
+import type { Purpose } from '../../src/model/upgrade.ts';
+import type { OrbitEvent } from '../../src/system/event.ts';
+import { ROOT } from '../support/built.ts';
+import { eventsInTypes, type Leveled } from '../surface/from-types.ts';
+import { codeIn, rowsOf, sectionsOf, textOf } from './pages.ts';
+
+const sections = sectionsOf(textOf('docs/events.md'));
+const documented = [...sections]
+  .flatMap(([heading, text]) => (heading === 'Fields' ? [] : rowsOf(text)))
+  .map(([kind, levels]) => ({
+    kind: codeIn(kind)[0]!,
+    isProblem: kind!.endsWith('†'),
+    levels: levels!.split(', '),
+  }));
+
+/** The code computes the kinds `NAME-done` and `NAME-failed`, so the compiler can't list them. */
+const ENDINGS: Record<Operation['kind'] | Purpose, { done: string[]; failed: string[] }> = {
+  switchover: { done: ['info'], failed: ['warning', 'error'] },
+  promote: { done: ['info'], failed: ['warning', 'error'] },
+  restart: { done: ['info'], failed: ['warning', 'error'] },
+  reclone: { done: ['info'], failed: ['warning', 'error'] },
+  restore: { done: ['warning'], failed: ['error'] },
+  upgrade: { done: ['info'], failed: ['error'] },
+  rehearsal: { done: ['info'], failed: ['error'] },
+  rollback: { done: ['warning'], failed: ['error'] },
+};
+
+/** The event of a problem has the problem's level, except for these. */
+const RAISED = ['disk-low', 'slot-at-risk', 'composite-values-stale'];
+/** The decider records these events itself, and the problems follow from its record. */
+const OF_DECIDER = ['wal-lost', 'page-damaged'];
+
+const { events, problems } = eventsInTypes(ROOT);
+const places: Leveled[] = [
+  ...events,
+  ...problems.flatMap(({ names, levels }) =>
+    names
+      .filter((name) => !OF_DECIDER.includes(name))
+      .map((name) => ({ names: [name], levels: RAISED.includes(name) ? ['warning'] : levels })),
+  ),
+  ...Object.entries(ENDINGS).flatMap(([name, endings]) =>
+    Object.entries(endings).map(([end, levels]) => ({ names: [`${name}-${end}`], levels })),
+  ),
+];
+
+it('has every kind once, and no other', () => {
+  const kinds = new Set(places.flatMap(({ names }) => names));
+  expect(documented.map(({ kind }) => kind).sort()).toEqual([...kinds].sort());
+});
+
+it('has the levels of each kind', () => {
+  const wrong = documented.filter(({ kind, levels }) => {
+    const own = places.filter(({ names }) => names.includes(kind));
+    const possible = own.flatMap((place) => place.levels);
+    // If both the kind and the level vary at a place, not every combination has to occur.
+    const certain = own
+      .filter((place) => new Set(place.names).size === 1 || new Set(place.levels).size === 1)
+      .flatMap((place) => place.levels);
+    return (
+      levels.some((level) => !possible.includes(level)) ||
+      certain.some((level) => !levels.includes(level))
+    );
+  });
+  expect(wrong).toEqual([]);
+});
+
+it('marks the kinds that are problems', () => {
+  const marked = documented.filter(({ isProblem }) => isProblem).map(({ kind }) => kind);
+  expect(new Set(marked)).toEqual(new Set(problems.flatMap(({ names }) => names)));
+});
+
+it('has every field of an event, and no other', () => {
+  const fields: Record<keyof OrbitEvent, 0> = {
+    time: 0,
+    sequence: 0,
+    host: 0,
+    group: 0,
+    member: 0,
+    level: 0,
+    kind: 0,
+    message: 0,
+    operation: 0,
+    count: 0,
+    by: 0,
+    id: 0,
+    changes: 0,
+  };
+  const listed = rowsOf(sections.get('Fields')!).flatMap(([names]) => codeIn(names));
+  expect(listed.sort()).toEqual(Object.keys(fields).sort());
+});
