@@ -1,4 +1,4 @@
-/** Verifies that the documentation names all commands, errors, rules and keys of the code. */
+/** Checks the commands, manifests, links and names in all pages. test/reference checks the reference. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -6,7 +6,6 @@ import { describe, expect, it } from 'vitest';
 import { Command } from '../src/cli/command.ts';
 import { COMMANDS } from '../src/cli/commands/index.ts';
 import { goal as goalSchema } from '../src/model/record.ts';
-import { ERROR_CODES } from '../src/system/errors.ts';
 import { RULES } from '../src/decide/group/rules.ts';
 import { loadManifest } from '../src/manifest/load.ts';
 
@@ -40,46 +39,12 @@ function kinds(path: string, type: string, word: string): string[] {
   return [...body.matchAll(new RegExp(`\\b${word}: '([a-z-]+)'`, 'g'))].map((match) => match[1]!);
 }
 
-describe('docs/errors.md', () => {
-  const documented = new Map(
-    rows('docs/errors.md').flatMap(([code, exit]) =>
-      /^`[a-z-]+`$/.test(code ?? '') ? [[code!.slice(1, -1), Number(exit)] as const] : [],
-    ),
-  );
-
-  it('has every code with its exit code, and no other', () => {
-    expect(Object.fromEntries(documented)).toEqual(ERROR_CODES);
-  });
-});
-
-describe('docs/cli.md', () => {
-  const headings = [...text('docs/cli.md').matchAll(/^### `pgorbit ([a-z]+)(?: ([a-z]+))?/gm)].map(
-    ([, command, sub]) => [command, sub],
-  );
-
-  it('has every command, and no other', () => {
-    expect([...new Set(headings.map(([command]) => command))].sort()).toEqual(
-      [...COMMANDS.map((command) => command.name), 'help'].sort(),
-    );
-  });
-
-  it('has every command of `volume`', () => {
-    const defined = [...text('src/cli/commands/volume.ts').matchAll(/\.sub\('([a-z]+)'/g)].map(
-      (match) => match[1],
-    );
-    expect(
-      headings
-        .filter(([command]) => command === 'volume')
-        .map(([, sub]) => sub)
-        .sort(),
-    ).toEqual(defined.sort());
-  });
-
+describe('the command line', () => {
   it.each(PAGES)('has every command that %s shows', (page) => {
-    const known = new Set(headings.map(([command]) => command));
+    const known = new Set([...COMMANDS.map(({ name }) => name), 'help']);
     const code = text(page).match(/```sh\n[^`]*```|`[^`\n]+`/g) ?? [];
     const shown = code.flatMap((piece) =>
-      [...piece.matchAll(/(?:^|[`(/])pgorbit ([a-z]+)/gm)].map((match) => match[1]),
+      [...piece.matchAll(/(?:^|[`(/])pgorbit ([a-z]+)/gm)].map((match) => match[1]!),
     );
     expect(shown.filter((command) => !known.has(command))).toEqual([]);
   });
@@ -176,15 +141,6 @@ describe('the architecture', () => {
   });
 });
 
-describe('docs/manifest.md', () => {
-  const keys = new Set(rows('docs/manifest.md').map(([key]) => key));
-
-  it('has every key of the schema', () => {
-    const schema = JSON.parse(text('schema/pgorbit.schema.json')) as unknown;
-    expect([...keysOf(schema)].filter((key) => !keys.has(`\`${key}\``))).toEqual([]);
-  });
-});
-
 describe('tables', () => {
   it.each(PAGES)('in %s have no row with more cells than the head', (page) => {
     const cells = (row: string): number => row.split(/(?<!\\)\|/).length;
@@ -227,15 +183,6 @@ describe('manifests', () => {
     },
   );
 });
-
-/** Every property name that a JSON Schema defines. */
-function keysOf(schema: unknown, found = new Set<string>()): Set<string> {
-  if (typeof schema !== 'object' || schema === null) return found;
-  const { properties } = schema as { properties?: Record<string, unknown> };
-  for (const key of Object.keys(properties ?? {})) found.add(key);
-  for (const value of Object.values(schema)) keysOf(value, found);
-  return found;
-}
 
 describe('source files', () => {
   const files = ['src', 'sim', 'chaos', 'bench', 'test'].flatMap((folder) =>

@@ -9,9 +9,9 @@ export const FIRST_MEMBER_PORT = 5433;
 /** The first port for routers, which many people know from pgbouncer. */
 export const FIRST_ROUTER_PORT = 6432;
 export const FIRST_AGENT_PORT = 7400;
-const FIRST_METRICS_PORT = 7500;
+export const FIRST_METRICS_PORT = 7500;
 /** Patroni's port, which the configurations of load balancers name. */
-const FIRST_HEALTH_PORT = 8008;
+export const FIRST_HEALTH_PORT = 8008;
 
 /**
  * Returns `after` with its unspecified ports filled in from `before` and from `agents`.
