@@ -29,7 +29,7 @@ it('shows only valid requests', () => {
     const name = `${body === undefined ? 'GET' : 'POST'} ${path}`;
     expect(PUBLIC_CALLS).toHaveProperty([name]);
     const { request } = CALLS.find((call) => call.name === name)!;
-    const given: unknown =
+    const given: object =
       body === undefined ? Object.fromEntries(new URLSearchParams(query)) : JSON.parse(body);
     expect(() => checkRequest(name, request, given)).not.toThrow();
   }

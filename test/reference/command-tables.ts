@@ -36,14 +36,14 @@ export async function allCommands(): Promise<Commander[]> {
   return below(program);
 }
 
-/** The content of each generated part, by its name. */
+/** The content of each generated part, by its name. It is empty for a command without options. */
 export function blocksOf(commands: readonly Commander[]): Map<string, string> {
   const own = commands.map((command) => [nameOf(command), describe(command)] as const);
   return new Map([
     ['common options', tableOf(COMMON.map(ofOption))],
     ['repository options', tableOf(REPOSITORY.map(ofOption))],
     ['former names', formerNames(commands)],
-    ...own.filter(([, text]) => text !== ''),
+    ...own,
   ]);
 }
 
@@ -51,7 +51,8 @@ export function blocksOf(commands: readonly Commander[]): Map<string, string> {
 export const withBlocks = (page: string, blocks: ReadonlyMap<string, string>): string =>
   page.replaceAll(BLOCK, (_, name: string) => {
     if (!blocks.has(name)) throw new Error(`nothing is generated for "${name}"`);
-    return `<!-- generated: ${name} -->\n\n${blocks.get(name)}\n\n<!-- end -->`;
+    const text = blocks.get(name) === '' ? '' : `\n${blocks.get(name)}\n\n`;
+    return `<!-- generated: ${name} -->\n${text}<!-- end -->`;
   });
 
 function describe({ registeredArguments, options }: Commander): string {

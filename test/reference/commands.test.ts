@@ -22,17 +22,18 @@ it('has the tables of the present help texts; `npm run pin` updates them', async
 
 it('has the markers of every table once', () => {
   const marked = [...page.matchAll(BLOCK)].map(([, name]) => name);
-  expect(marked.sort()).toEqual([...blocks.keys()].sort());
+  const wanted = [...blocks].flatMap(([name, text]) => (text || marked.includes(name) ? name : []));
+  expect(marked.sort()).toEqual(wanted.sort());
 });
 
 it('has a heading for every command, and for no other', () => {
-  const headed = [...sectionsOf(page).keys()].flatMap((heading) => commandIn(heading) ?? []);
-  const names = ['help', ...commands.map(nameOf)];
+  const headed = new Set([...sectionsOf(page).keys()].flatMap((one) => commandIn(one) ?? []));
+  const names = new Set(['help', ...commands.map(nameOf)]);
   // A command that only holds subcommands has not even the common options.
   const runnable = commands.filter(({ options }) => options.length > 0).map(nameOf);
   expect(runnable).toContain('host admin-token');
-  expect(runnable.filter((name) => !headed.includes(name))).toEqual([]);
-  expect(headed.filter((name) => !names.includes(name))).toEqual([]);
+  expect(runnable.filter((name) => !headed.has(name))).toEqual([]);
+  expect([...headed].filter((name) => !names.has(name))).toEqual([]);
 });
 
 it('has each table below the heading of its command', () => {
@@ -55,13 +56,13 @@ it('has every environment variable of pgorbit, and no other', () => {
   const sources = readdirSync(join(ROOT, 'src'), { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.ts') && !/\.test\.ts$|(^|\/)testing\//.test(file))
     .map((file) => textOf(join('src', file)));
-  const constants = sources.flatMap((text) => text.match(/(?<=const )PGORBIT_\w+/g) ?? []);
+  const constants = new Set(sources.flatMap((text) => text.match(/(?<=const )PGORBIT_\w+/g) ?? []));
   const ofS3 = DOCUMENT.keyof().options.map(
     (key) => `PGORBIT_S3_${key.replaceAll(/[A-Z]/g, '_$&').toUpperCase()}`,
   );
   const used = [...sources, textOf('bin/pgorbit')]
     .flatMap(variablesIn)
-    .filter((name) => !constants.includes(name));
+    .filter((name) => !constants.has(name));
   expect(new Set(variablesIn(sectionsOf(page).get('Environment variables')!))).toEqual(
     new Set([...used, ...ofS3]),
   );

@@ -29,17 +29,17 @@ const ENDINGS: Record<Operation['kind'] | Purpose, { done: string[]; failed: str
 };
 
 /** The event of a problem has the problem's level, except for these. */
-const RAISED = ['disk-low', 'slot-at-risk', 'composite-values-stale'];
+const RAISED = new Set(['disk-low', 'slot-at-risk', 'composite-values-stale']);
 /** The decider records these events itself, and the problems follow from its record. */
-const OF_DECIDER = ['wal-lost', 'page-damaged'];
+const OF_DECIDER = new Set(['wal-lost', 'page-damaged']);
 
 const { events, problems } = eventsInTypes(ROOT);
 const places: Leveled[] = [
   ...events,
   ...problems.flatMap(({ names, levels }) =>
     names
-      .filter((name) => !OF_DECIDER.includes(name))
-      .map((name) => ({ names: [name], levels: RAISED.includes(name) ? ['warning'] : levels })),
+      .filter((name) => !OF_DECIDER.has(name))
+      .map((name) => ({ names: [name], levels: RAISED.has(name) ? ['warning'] : levels })),
   ),
   ...Object.entries(ENDINGS).flatMap(([name, endings]) =>
     Object.entries(endings).map(([end, levels]) => ({ names: [`${name}-${end}`], levels })),
@@ -54,13 +54,13 @@ it('has every kind once, and no other', () => {
 it('has the levels of each kind', () => {
   const wrong = documented.filter(({ kind, levels }) => {
     const own = places.filter(({ names }) => names.includes(kind));
-    const possible = own.flatMap((place) => place.levels);
+    const possible = new Set(own.flatMap((place) => place.levels));
     // If both the kind and the level vary at a place, not every combination has to occur.
     const certain = own
       .filter((place) => new Set(place.names).size === 1 || new Set(place.levels).size === 1)
       .flatMap((place) => place.levels);
     return (
-      levels.some((level) => !possible.includes(level)) ||
+      levels.some((level) => !possible.has(level)) ||
       certain.some((level) => !levels.includes(level))
     );
   });

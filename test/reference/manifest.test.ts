@@ -233,8 +233,8 @@ describe("PostgreSQL's settings", () => {
     const rules = /const RULES\b[\s\S]*?\n\];/.exec(textOf('src/engine/settings.ts'))![0];
     const names = [...rules.matchAll(/\bname: '(.+?)'/g)].map(([, name]) => name!);
     expect(names).toContain('fsync');
-    const named = refused.map((word) => word.split(':')[0]);
-    expect(names.filter((name) => !named.includes(name))).toEqual([]);
+    const named = new Set(refused.map((word) => word.split(':')[0]));
+    expect(names.filter((name) => !named.has(name))).toEqual([]);
   });
 
   it('are refused if they are listed as refused', () => {
