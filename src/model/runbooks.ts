@@ -44,6 +44,8 @@ export const RUNBOOKS = {
     'access-rule-invalid',
     'fence-unavailable',
     'image-deleted',
+    'page-damaged',
+    'composite-values-stale',
   ],
   'a-consumer-is-stuck': ['slot-at-risk', 'slot-lost', 'slot-left-over', 'consumer-waits'],
   'archiving-fails': ['archive-failing'],

@@ -51,6 +51,9 @@ it('has every default in its column, and not in the middle of a help text', () =
   expect(rows.filter((row) => /\((the )?default[:)]/.test(row))).toEqual([]);
 });
 
+/** Earlier releases have read these. */
+const IGNORED = ['PGORBIT_TRANSPORT'];
+
 it('has every environment variable of pgorbit, and no other', () => {
   const variablesIn = (text: string): string[] => text.match(/\bPGORBIT_[A-Z\d_]*[A-Z\d]\b/g) ?? [];
   const sources = readdirSync(join(ROOT, 'src'), { recursive: true, encoding: 'utf8' })
@@ -64,6 +67,6 @@ it('has every environment variable of pgorbit, and no other', () => {
     .flatMap(variablesIn)
     .filter((name) => !constants.has(name));
   expect(new Set(variablesIn(sectionsOf(page).get('Environment variables')!))).toEqual(
-    new Set([...used, ...ofS3]),
+    new Set([...used, ...ofS3, ...IGNORED]),
   );
 });
