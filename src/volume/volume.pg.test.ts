@@ -141,7 +141,7 @@ describe.skipIf(why !== null)(
           16,
           8,
           4,
-          driver === 'btrfs' ? 6 : 0,
+          fs === 'btrfs' ? 6 : 0,
         ]);
       });
 

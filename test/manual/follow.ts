@@ -28,7 +28,7 @@ export async function follow(sitting: Sitting): Promise<void> {
     });
     afterAll(() => reader?.destroy());
 
-    for (const { page, given, notes } of sitting.scripts) {
+    for (const { page, given, notes, omit } of sitting.scripts) {
       const steps = stepsOf(piecesOf(page), notes).filter(({ skip }) => skip === undefined);
       for (const step of steps)
         test(`${page}: ${step.text.split('\n')[0]}`, { timeout: 1_200_000 }, async (context) => {
@@ -39,7 +39,7 @@ export async function follow(sitting: Sitting): Promise<void> {
           expect(printed).toMatch(step.shows ?? '');
           if (step.output === undefined) return;
           if (process.env['CAPTURE'])
-            writeOutput(page, step.output.number, excerptOf(printed, step.lines));
+            writeOutput(page, step.output.number, excerptOf(printed, { ...(omit && { omit }), ...step }));
           else expect(outdatedWords(step.output.text, printed), printed).toEqual([]);
         });
     }

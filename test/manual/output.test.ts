@@ -15,10 +15,11 @@ test('a block of output belongs to the named or the last command, and can be rep
 });
 
 test('an excerpt has no password, and marks what it leaves out', () => {
-  expect(excerptOf('postgresql://shop:secret@db1 \nb\nc\n', 1)).toBe(
+  expect(excerptOf('postgresql://shop:secret@db1 \nb\nc\n', { lines: 1 })).toBe(
     'postgresql://shop:PASSWORD@db1\n…',
   );
-  expect(excerptOf('a\nb\nc\n', -1)).toBe('…\nc');
+  expect(excerptOf('a\nb\nc\n', { lines: -1 })).toBe('…\nc');
+  expect(excerptOf('a\nb\nc', { omit: /a|b/ })).toBe('…\nc');
 });
 
 test('other numbers are no change of the output, but other words are', () => {

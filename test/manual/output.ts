@@ -7,21 +7,29 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ROOT } from '../support/built.ts';
 
+/** Which part of the output a page shows. */
+export interface Excerpt {
+  /** This many lines from the beginning, or if negative from the end. */
+  lines?: number;
+  /** Lines that are left out. */
+  omit?: RegExp;
+}
+
 const BLOCK = /^( *)```output\n(?:\1(\$ .*\n))?[^]*?^\1```$/gm;
 
 /** What differs between the test's machines and a reader's, or must not be printed. */
 const REPLACED: [RegExp, string][] = [
   [/\r/g, ''],
-  [/\/\S*\/pgorbit-t-\w+\/(\S+\/)?shared/g, '/mnt/backups'],
+  [/\/\S*\/pgorbit-lab-\w+\/shared/g, '/mnt/backups'],
   [/(--join pgorbit\S{12})\S+/g, '$1…'],
   [/(postgresql:\/\/\w+:)[^@]+@/g, '$1PASSWORD@'],
+  [/\/srv\/reader/g, '/root'],
   [/ +$/gm, ''],
 ];
 
-/** @param lines how many lines are shown, from the beginning, or if negative from the end */
-export function excerptOf(printed: string, lines?: number): string {
+export function excerptOf(printed: string, { lines, omit }: Excerpt = {}): string {
   const text = REPLACED.reduce((rest, [from, to]) => rest.replaceAll(from, to), printed);
-  const all = text.replace(/^\n+/, '').trimEnd().split('\n');
+  const all = text.replace(/^\n+/, '').trimEnd().split('\n').map((line) => (omit?.test(line) ? '…' : line)).filter((line, i, list) => line !== '…' || list[i - 1] !== '…');
   if (lines === undefined || all.length <= Math.abs(lines)) return all.join('\n');
   return (lines < 0 ? ['…', ...all.slice(lines)] : [...all.slice(0, lines), '…']).join('\n');
 }

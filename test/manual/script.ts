@@ -2,13 +2,14 @@
  * A page's script adds what only its prose says. A command without a note runs as it is printed,
  * and has to succeed. The shell code of scripts can use the functions of shell.sh.
  */
+import type { Excerpt } from './output.ts';
 import type { Piece } from './page.ts';
 import type { Reader } from './reader.ts';
 
 /** Shell code for the first machine, or a function for anything else. */
 export type Action = string | ((reader: Reader) => Promise<unknown>);
 
-export interface Note {
+export interface Note extends Excerpt {
   /** The note concerns the next piece that contains this text. */
   at: string;
   /** Why the piece can't run here. */
@@ -29,14 +30,14 @@ export interface Note {
   /** The command does not end by itself, and is stopped when this one succeeds. */
   until?: string;
   shows?: RegExp;
-  /** How many lines its block of output has, from the beginning, or if negative from the end. */
-  lines?: number;
 }
 
 export interface Script {
   page: string;
   /** What the page expects the reader to have. */
   given?: Action;
+  /** Lines that the page's blocks of output leave out, unless a note has its own. */
+  omit?: RegExp;
   notes: Note[];
 }
 

@@ -32,6 +32,7 @@ export const sitting: Sitting = {
         pgorbit up shop.yaml
         pgorbit add database shop
         eventually "pgorbit status --check --json | jq -e '.groups[0].backups | .running == null and .last'"`,
+      omit: /^ +(Router on|WAL archive:|Backups:)/,
       notes: [
         {
           at: '--report',
@@ -65,7 +66,7 @@ export const sitting: Sitting = {
         {
           at: 'top end',
           values: { ID: "$(awk '/importer/ && !seen++ { print $1 }' $PRINTED)" },
-          after: "pkill -f 'sleep 600'; healthy",
+          after: "pkill -x psql; healthy",
         },
 
         {
@@ -82,6 +83,7 @@ export const sitting: Sitting = {
             query 'insert into orders values (0)'
             ${showing('#archiving-fails')}`,
           after: 'mv -T $SHARED/away $SHARED/shop',
+          omit: /Router on/,
         },
         { at: 'status --check', before: 'healthy' },
         { at: 'backup verify', into: 'between_jobs' },
