@@ -39,7 +39,11 @@ export async function follow(sitting: Sitting): Promise<void> {
           expect(printed).toMatch(step.shows ?? '');
           if (step.output === undefined) return;
           if (process.env['CAPTURE'])
-            writeOutput(page, step.output.number, excerptOf(printed, { ...(omit && { omit }), ...step }));
+            writeOutput(
+              page,
+              step.output.number,
+              excerptOf(printed, { ...(omit && { omit }), ...step }),
+            );
           else expect(outdatedWords(step.output.text, printed), printed).toEqual([]);
         });
     }

@@ -29,7 +29,12 @@ const REPLACED: [RegExp, string][] = [
 
 export function excerptOf(printed: string, { lines, omit }: Excerpt = {}): string {
   const text = REPLACED.reduce((rest, [from, to]) => rest.replaceAll(from, to), printed);
-  const all = text.replace(/^\n+/, '').trimEnd().split('\n').map((line) => (omit?.test(line) ? '…' : line)).filter((line, i, list) => line !== '…' || list[i - 1] !== '…');
+  const all = text
+    .replace(/^\n+/, '')
+    .trimEnd()
+    .split('\n')
+    .map((line) => (omit?.test(line) ? '…' : line))
+    .filter((line, i, list) => line !== '…' || list[i - 1] !== '…');
   if (lines === undefined || all.length <= Math.abs(lines)) return all.join('\n');
   return (lines < 0 ? ['…', ...all.slice(lines)] : [...all.slice(0, lines), '…']).join('\n');
 }

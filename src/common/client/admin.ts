@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { lstat, readdir, readFile, rm } from '../../system/paths/fs.ts';
+import { lstat, readdir, readFile, rm, stat } from '../../system/paths/fs.ts';
 import { decodeManifest } from '../../manifest/file.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { adminDir, agentDir, clusterDir, manifestFile } from '../../system/home.ts';
@@ -30,8 +30,10 @@ const appliedFile = (home: string, cluster: string): string =>
 const madeFile = (home: string, cluster: string): string =>
   join(adminDir(home, cluster), 'made.json');
 
-export const readCluster = (home: string, cluster: string): Promise<ClusterFile | null> =>
-  readJson(CLUSTER_FILE, clusterFile(home, cluster));
+export async function readCluster(home: string, cluster: string): Promise<ClusterFile | null> {
+  const file = await readJson(CLUSTER_FILE, clusterFile(home, cluster));
+  return file && withJoinedHosts(home, file);
+}
 export const writeCluster = (home: string, file: ClusterFile): Promise<void> =>
   writeJson(clusterFile(home, file.cluster), file);
 export const readApplied = (home: string, cluster: string): Promise<AppliedFile | null> =>
@@ -135,4 +137,27 @@ export const removeOwnAuthority = (admin: string): Promise<void> =>
 export async function refuseForeignClusters(home: string, wanted?: string): Promise<void> {
   for (const name of await names(home))
     if (name === (wanted ?? name)) await readText(clusterFile(home, name));
+}
+
+/**
+ * Adds the hosts that an agent of this machine has met since the file was written: the machine of
+ * `host add` or `host replace` joins after that command. An agent's list that is older than the file
+ * does not count, because it could have a host that has been removed.
+ */
+async function withJoinedHosts(home: string, file: ClusterFile): Promise<ClusterFile> {
+  const changedAt = async (path: string): Promise<number> => (await stat(path)).mtimeMs;
+  try {
+    const written = await changedAt(clusterFile(home, file.cluster));
+    const own = (await listAgents(home)).filter(({ cluster }) => cluster === file.cluster);
+    const known = new Set([...file.agents, ...file.remote, ...own].map(({ host }) => host));
+    for (const { host, agents } of own)
+      if ((await changedAt(agentConfigFile(agentDir(home, file.cluster, host)))) > written)
+        return {
+          ...file,
+          remote: [...file.remote, ...agents.filter((one) => !known.has(one.host))],
+        };
+  } catch {
+    // A damaged or vanished agent must not keep a command from reaching the others.
+  }
+  return file;
 }

@@ -33,7 +33,7 @@ export async function collectReport(control: Control, checks: Finding[]): Promis
       return null;
     });
   control.progress.step('collect the report');
-  const read = withClusterToRead(control, (cluster) => readCluster(control, cluster, part));
+  const read = withClusterToRead(control, (cluster) => clusterParts(control, cluster, part));
   // Whoever can't create a first cluster needs a report, too.
   const { secrets = [], ...cluster } =
     (await part('the cluster', read.catch(unlessNoCluster(control)))) ?? {};
@@ -52,7 +52,7 @@ const unlessNoCluster =
     throw error;
   };
 
-async function readCluster(
+async function clusterParts(
   control: Control,
   cluster: Cluster,
   part: <T>(name: string, reading: Promise<T>) => Promise<T | null>,

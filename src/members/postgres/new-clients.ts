@@ -113,7 +113,7 @@ function refusalIn(error: unknown): Refusal | null {
   return error.code === TOO_MANY_CONNECTIONS
     ? {
         message: 'all connections are in use',
-        hint: 'end sessions that nobody needs (`select * from pg_stat_activity`), or `pgorbit set max_connections=N`',
+        hint: 'end sessions that nobody needs (`pgorbit top` lists them), or `pgorbit set max_connections=N`',
       }
     : {
         message: error.message,

@@ -66,7 +66,7 @@ export const sitting: Sitting = {
         {
           at: 'top end',
           values: { ID: "$(awk '/importer/ && !seen++ { print $1 }' $PRINTED)" },
-          after: "pkill -x psql; healthy",
+          after: 'pkill -x psql; healthy',
         },
 
         {
@@ -113,8 +113,14 @@ export const sitting: Sitting = {
             await reader.lose('db2');
             await lose('db3', '#two-machines-are-lost')(reader);
           },
+          // The machine that has joined after `host replace` counts, too.
+          shows: /1 of 3 agents answers/,
         },
-        { at: '--take-over', after: `eventually "query 'delete from orders where id = 0'"` },
+        {
+          at: '--take-over',
+          omit: /^(\[|\+ )/,
+          after: `eventually "query 'delete from orders where id = 0'"`,
+        },
       ],
     },
   ],
