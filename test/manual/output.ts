@@ -24,6 +24,9 @@ const REPLACED: [RegExp, string][] = [
   [/(--join pgorbit\S{12})\S+/g, '$1…'],
   [/(postgresql:\/\/\w+:)[^@]+@/g, '$1PASSWORD@'],
   [/\/srv\/reader/g, '/root'],
+  [/(?<=PGPASSWORD=).*/g, 'PASSWORD'],
+  // The lines of progress, and the echo of an answer that was typed ahead.
+  [/^(\[ *[\d.]+ s\] .*|y)\n/gm, ''],
   [/ +$/gm, ''],
 ];
 

@@ -18,8 +18,8 @@ export const sitting: Sitting = {
           into: 'cat >shop.yaml',
           values: { 'bin: /usr/lib/postgresql/17/bin': 'version: 18', '/mnt/backups': '$SHARED' },
         },
-        { at: 'status --check', before: 'healthy' },
-        { at: 'host ls', on: ALL },
+        { at: 'status --check', before: 'healthy', omit: /^(Operation | +(Backups|Running):)/ },
+        { at: 'host ls', on: ALL, lines: 4 },
         // The machines have no systemd.
         { at: 'install-service', on: ALL, values: { ' --now': '' }, shows: /systemctl/ },
         { at: 'version()', on: ALL, shows: /PostgreSQL 18/ },

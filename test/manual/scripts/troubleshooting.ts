@@ -118,7 +118,7 @@ export const sitting: Sitting = {
         },
         {
           at: '--take-over',
-          omit: /^(\[|\+ )/,
+          omit: /^\+ /,
           after: `eventually "query 'delete from orders where id = 0'"`,
         },
       ],
