@@ -8,8 +8,9 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { certifyServer, createAuthority } from '../../src/common/identity/ca.ts';
 import { makeKey, publicKeyOf } from '../../src/common/identity/request.ts';
-import { giveTo, postgresOsUser } from '../../src/system/os-user.ts';
+import { postgresOsUser } from '../../src/system/os-user.ts';
 import { withDescendants } from '../../src/system/proc.ts';
+import { handTo } from '../../src/system/testing/hand-to.ts';
 import { until } from '../../src/system/wait.ts';
 import { cleanUpWith } from '../../test/support/cleanup.ts';
 import type { TestCluster } from '../../test/support/cluster.ts';
@@ -75,7 +76,7 @@ async function openPlace(cluster: TestCluster, pids: number[]): Promise<Place> {
   const folder = join(cluster.folder, 'patroni');
   const user = await postgresOsUser();
   await mkdir(folder);
-  await giveTo(folder, user);
+  await handTo(folder, user);
   const nodes = [1, 2, 3].map((i) => ({
     name: `p${i}`,
     ...Object.fromEntries(SERVICES.map((name, j) => [name, cluster.firstPort + 10 * (i - 1) + j])),
@@ -85,7 +86,7 @@ async function openPlace(cluster: TestCluster, pids: number[]): Promise<Place> {
     nodes,
     write: async (name, text) => {
       await writeFile(join(folder, name), text, { mode: 0o600 });
-      await giveTo(join(folder, name), user);
+      await handTo(join(folder, name), user);
       return join(folder, name);
     },
     start: (program, ...args) => {

@@ -42,6 +42,7 @@ export const sitting: Sitting = {
         echo '${MANIFEST}' >shop.yaml`,
       notes: [
         { at: 'PGPASSWORD', values: { '…': 'secret' } },
+        { at: '--dry-run', lines: -11 },
         { at: '--finish', values: { 'ssh db0 sudo ': '' }, after: WRITES },
         {
           at: 'edit-config',
