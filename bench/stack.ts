@@ -6,9 +6,10 @@
 import { sleep } from '../src/system/lifecycle.ts';
 import { commandOf } from '../src/system/proc.ts';
 import { TestCluster } from '../test/support/cluster.ts';
+import { mustRun } from '../test/support/program.ts';
 import { chosen, roundsOf, type Bench, type BenchResult, type Row } from './lib/bench.ts';
 import { loggedRun } from './lib/pgbench-log.ts';
-import { initialise } from './lib/pgbench.ts';
+import { initialise, tool } from './lib/pgbench.ts';
 import { cpuSecondsWithChildren, proportionalBytes } from './lib/proc.ts';
 import { median, ratio, significant } from './lib/stats.ts';
 import { startPatroni } from './stack/patroni.ts';
@@ -21,8 +22,10 @@ const LOADS: Record<string, string[]> = {
   'TPC-B': [],
   'new connections': ['--select-only', '--connect'],
 };
-/** The seconds of a turn by its clients. They include the logins, which the rate leaves out. */
-const TURN_S = { 16: 4, 500: 12 };
+const CLIENTS = [16, 500];
+const TURN_S = 5;
+/** The tables fit into shared_buffers, and have about as many branches as there are connections. */
+const SCALE = 25;
 const WARM_S = 5;
 const IDLE_S = 20;
 const PEER = 'Patroni';
@@ -39,19 +42,28 @@ export const bench: Bench = {
       await startPgorbit(ours),
       await startPatroni(await TestCluster.open(), await tunedSettings(ours)),
     ];
-    // With fewer branches than server connections, TPC-B would mostly measure row locks.
-    for (const { uris } of stacks) await initialise(Object.values(uris)[0]!, quick ? 2 : 50);
-    const ways = stacks.flatMap(({ uris }) => Object.entries(uris));
+    for (const { uris } of stacks) await initialise(Object.values(uris)[0]!, quick ? 2 : SCALE);
+    const ways = stacks.flatMap((stack) =>
+      Object.entries(stack.uris).map(([way, uri]) => ({ stack, way, uri })),
+    );
     const rows: Row[] = [];
-    for (const load of loads) {
-      for (const [, uri] of ways) await turn(uri, LOADS[load]!, 16, quick ? 1 : WARM_S);
-      for (const [clients, seconds] of Object.entries(quick ? { 16: 2 } : TURN_S))
+    for (const clients of quick ? CLIENTS.slice(0, 1) : CLIENTS) {
+      // pgbench's time includes the first logins, although its rate does not.
+      const loginSeconds = new Map<string, number>();
+      for (const { way, uri } of ways) loginSeconds.set(way, await timeOfLogins(uri, clients));
+      say(`${clients} logins: ${JSON.stringify(Object.fromEntries(loginSeconds))}`);
+      for (const load of loads) {
+        const args = LOADS[load]!;
+        for (const one of clients === CLIENTS[0] ? ways : [])
+          await turn(one, args, clients, quick ? 1 : WARM_S);
         for (const round of rounds)
-          for (const [way, uri] of round % 2 === 1 ? ways : ways.toReversed()) {
-            const figures = await turn(uri, LOADS[load]!, Number(clients), seconds);
-            rows.push({ load, clients: Number(clients), round, way, ...figures });
+          for (const one of round % 2 === 1 ? ways : ways.toReversed()) {
+            const seconds = TURN_S + Math.round(loginSeconds.get(one.way)!);
+            const figures = await turn(one, args, clients, seconds);
+            rows.push({ load, clients, round, way: one.way, ...figures });
             say(JSON.stringify(rows.at(-1)));
           }
+      }
     }
     const ratios = ratiosOf(rows);
     say('idle');
@@ -62,7 +74,25 @@ export const bench: Bench = {
   },
 };
 
-async function turn(uri: string, load: string[], clients: number, seconds: number): Promise<Row> {
+async function timeOfLogins(uri: string, clients: number): Promise<number> {
+  const args = ['-n', '--select-only', `--client=${clients}`, '--jobs=2', '--transactions=1', uri];
+  return significant((await mustRun(tool('pgbench'), args)).ms / 1000);
+}
+
+const sum = (pids: number[], measure: (pid: number) => number): number =>
+  pids.reduce((total, pid) => total + measure(pid), 0);
+
+const withoutPostgres = (pids: number[]): number[] =>
+  pids.filter((pid) => !/(^|\/)postgres(:|$)/.test(commandOf(pid)[0] ?? ''));
+
+async function turn(
+  { stack, uri }: { stack: Stack; uri: string },
+  load: string[],
+  clients: number,
+  seconds: number,
+): Promise<Row> {
+  const own = withoutPostgres(await stack.pids());
+  const before = sum(own, cpuSecondsWithChildren);
   const args = [...load, `--client=${clients}`, '--jobs=2', `--time=${seconds}`, uri];
   const { transactions, stdout, stderr } = await loggedRun(args);
   const tps = Number(/^tps = ([\d.]+)/m.exec(stdout)?.[1]);
@@ -70,23 +100,21 @@ async function turn(uri: string, load: string[], clients: number, seconds: numbe
     throw new Error(`pgbench failed: ${stderr || stdout}`);
   const micros = transactions.map((one) => one.micros).toSorted((a, b) => a - b);
   const p99Ms = significant(micros[Math.floor(micros.length * 0.99)]! / 1000);
-  return { tps: significant(tps, 4), p99Ms };
+  const cpuUs = Math.round((1e6 * (sum(own, cpuSecondsWithChildren) - before)) / micros.length);
+  return { tps: significant(tps, 4), p99Ms, cpuUs };
 }
 
 /** The memory leaves PostgreSQL out. The processor time includes it, because both stacks poll it. */
 async function idle(stack: Stack, round: number, quick: boolean): Promise<Row> {
   const seconds = quick ? 2 : IDLE_S;
-  const sum = (pids: number[], measure: (pid: number) => number): number =>
-    pids.reduce((total, pid) => total + measure(pid), 0);
   const before = sum(await stack.pids(), cpuSecondsWithChildren);
   await sleep(seconds * 1000);
   const pids = await stack.pids();
-  const own = pids.filter((pid) => !/(^|\/)postgres(:|$)/.test(commandOf(pid)[0] ?? ''));
   return {
     stack: stack.name,
     round,
     cpuPercent: significant((100 * (sum(pids, cpuSecondsWithChildren) - before)) / seconds),
-    memoryBytes: sum(own, proportionalBytes),
+    memoryBytes: sum(withoutPostgres(pids), proportionalBytes),
   };
 }
 

@@ -27,6 +27,7 @@ const REPLACED: [RegExp, string][] = [
   [/(?<=PGPASSWORD=).*/g, 'PASSWORD'],
   // The lines of progress, and the echo of an answer that was typed ahead.
   [/^(\[ *[\d.]+ s\] .*|y)\n/gm, ''],
+  [/%2Fsrv%2Freader/g, '%2Froot'],
   [/ +$/gm, ''],
 ];
 
