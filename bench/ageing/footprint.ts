@@ -40,7 +40,7 @@ export async function footprintOf(cluster: TestCluster): Promise<Record<string, 
 }
 
 function kindOf(path: string): string {
-  if (/^agent\.log/.test(path)) return 'log';
+  if (path.startsWith('agent.log')) return 'log';
   if (/\.log(\.\d+)?$/.test(path)) return 'other logs';
   return /^(events|history|raft)/.exec(path)?.[1] ?? 'other files';
 }

@@ -1,4 +1,7 @@
-/** The cluster of the production guide, without its backups, on three loopback addresses. */
+/**
+ * The cluster of the production guide, without its backups, on three loopback addresses. There, the
+ * router of another host reaches the primary by TCP, but without the TLS that a network would need.
+ */
 import { readFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

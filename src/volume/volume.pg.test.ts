@@ -132,8 +132,8 @@ describe.skipIf(why !== null)(
         files.push(join(dirOf('n1'), 'data/pg_wal', seg(9)));
         onTestFinished(async () => void (await Promise.all(files.map((file) => rm(file)))));
         const before = await measure();
-        for (const [i, size] of [16, 8, 4].entries())
-          await writeFile(files[i]!, randomBytes(size * MIB), { flush: true });
+        for (const [i, megabytes] of [16, 8, 4].entries())
+          await writeFile(files[i]!, randomBytes(megabytes * MIB), { flush: true });
         await overwrite(files[0]!, MIB, 6 * MIB);
         const after = await measure();
         const grown = (part: keyof typeof after) => Math.round((after[part] - before[part]) / MIB);

@@ -38,13 +38,12 @@ export async function follow(sitting: Sitting): Promise<void> {
           const printed = await reader.follow(step);
           expect(printed).toMatch(step.shows ?? '');
           if (step.output === undefined) return;
-          if (process.env['CAPTURE'])
-            writeOutput(
-              page,
-              step.output.number,
-              excerptOf(printed, { ...(omit && { omit }), ...step }),
-            );
-          else expect(outdatedWords(step.output.text, printed), printed).toEqual([]);
+          const excerpt = excerptOf(printed, { ...(omit && { omit }), ...step });
+          if (process.env['CAPTURE']) return writeOutput(page, step.output.number, excerpt);
+          expect({ excerpt, outdated: outdatedWords(step.output.text, printed) }).toEqual({
+            excerpt,
+            outdated: [],
+          });
         });
     }
   });

@@ -315,10 +315,12 @@ describe('renderStatus', () => {
     const status = statusDocument([groupStatus('main', [], { routers, archive })], {
       agents: [{ ...agent, host: 'h2', state: 'unreachable' }],
     });
-    expect(renderStatus(status, PLAIN).split('\n').slice(-4)).toEqual([
+    expect(renderStatus(status, PLAIN).split('\n').slice(-6)).toEqual([
       '  Router on h1: rw h1:1, ro h1:2, split h1:3, not running',
       '  Router on h2: rw h2:1, ro h2:2, split h2:3, unknown',
       '  WAL archive: h2 is to archive to /srv/wal, unknown',
+      '',
+      'What to do: docs/troubleshooting.md#one-machine-is-lost',
       '',
     ]);
   });

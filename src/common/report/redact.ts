@@ -4,9 +4,9 @@ import { isObject } from '../../model/schema.ts';
 import { scrub } from '../../system/log.ts';
 import { redactServerLine, severityAt } from './server-log.ts';
 
-/** Keys whose whole value is left out. The last ones are fields of PostgreSQL's errors. */
+/** Keys whose whole value is left out. Some are fields of PostgreSQL's errors, and of events. */
 const HIDDEN_KEY =
-  /^(password|secret|token|key|url|sql|query|statement|internalQuery|where|failure)$/i;
+  /^(password|secret|token|key|url|sql|query|statement|internalQuery|where|failure|changes)$/i;
 /** Where pgorbit's own text goes on with a statement, or with what the server says about one. */
 const QUOTATION =
   /\b(select\s|insert\s+into\s|update\s+\S+\s+set\s|delete\s+from\s|(create|alter)\s+(role|user|table|function)\s|Failed process was running|LINE \d+:).*/is;

@@ -83,7 +83,7 @@ async function clusterParts(
   return {
     status: redactDocument(status),
     manifest: redactManifest(spec),
-    events: redactDocument(events?.slice(-EVENTS).map(({ changes: _, ...event }) => event) ?? null),
+    events: redactDocument(events?.slice(-EVENTS) ?? null),
     hosts: Object.fromEntries(hosts),
     secrets: [
       ...valuesOf(secrets, /^(passwords?|former|fromFile)$/),
