@@ -187,16 +187,14 @@ describe.skipIf(reason !== null)(
     });
 
     test('follow a change of address, and say what is left to do', async () => {
-      // Members admit replication only from a host's own address, so the route has to use it, too.
-      await must(
-        h2,
-        'ip address add 10.83.0.22/24 dev eth0; ip route replace 10.83.0.0/24 dev eth0 src 10.83.0.22',
-      );
+      await must(h2, 'ip address add 10.83.0.22/24 dev eth0');
       await dns.answer({ 'db2.lab': '10.83.0.22' });
       const why = async () => (await groupOn(h1)).reason;
       await expect.poll(why, SOON).toContain('give db2.lab the address 10.83.0.22 in /etc/hosts');
       await h2.setEtc('hosts', '127.0.0.1 localhost\n');
       await expect.poll(why, SOON).toContain('run `pgorbit restart n2`');
+      // Members admit replication only from a host's own address, so the route has to use it, too.
+      await must(h2, 'ip route replace 10.83.0.0/24 dev eth0 src 10.83.0.22');
       await must(h1, 'pgorbit restart n2');
       await healthy(h1);
       const address = `psql "$(pgorbit uri --member n2)" -Atc 'select inet_server_addr()'`;
