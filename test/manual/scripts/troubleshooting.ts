@@ -41,7 +41,7 @@ export const sitting: Sitting = {
 
         {
           at: 'pgorbit status',
-          before: 'pgorbit stop n2; pgorbit stop n3 --force',
+          before: `pgorbit stop n2; pgorbit stop n3 --force; ${showing('#no-writes')}`,
           shows: /no commit is acknowledged[^]*#no-writes/,
         },
         { at: 'status --check', before: 'healthy' },
