@@ -77,7 +77,7 @@ export async function measureFiles({
   volume: string;
   driver: DriverName;
   members: readonly UsageMember[];
-  /** Further folders, which may share blocks with the members. */
+  /** Further folders, which may share blocks with the members. An unreadable one counts as empty. */
   beside?: readonly string[];
 }): Promise<Omit<VolumeUsage, 'total' | 'free' | 'occupied'>> {
   const memory: UsageMemory = memories.get(volume) ?? new Map();
@@ -119,7 +119,7 @@ export async function measureFiles({
     wal.push(...ofWal);
   }
   const others = await extentsOf(
-    (await Promise.all(beside.map(filesOf))).flat(),
+    (await Promise.all(beside.map((dir) => filesOf(dir).catch(() => [])))).flat(),
     memory,
     next,
     room,

@@ -131,6 +131,8 @@ describe.skipIf(why !== null)(
         const files = [join(dirOf('n1'), 'data/large'), join(dirOf('n2'), 'data/other')];
         files.push(join(dirOf('n1'), 'data/pg_wal', seg(9)));
         onTestFinished(async () => void (await Promise.all(files.map((file) => rm(file)))));
+        await mkdir(join(dirOf('n1'), '../private'), { mode: 0o700 });
+        onTestFinished(() => rm(join(dirOf('n1'), '../private'), { recursive: true }));
         const before = await measure();
         for (const [i, megabytes] of [16, 8, 4].entries())
           await writeFile(files[i]!, randomBytes(megabytes * MIB), { flush: true });

@@ -150,7 +150,10 @@ export async function openVolume(
           volume: root,
           driver: driver.name,
           members: reached,
-          beside: await Promise.all(beside.map((dir) => reach(dir, account.user))),
+          // These may be somebody else's, so only the group's folder is made reachable.
+          beside: await Promise.all(
+            beside.map(async (dir) => join(await reach(dirname(dir), account.user), basename(dir))),
+          ),
         })),
       };
     },
