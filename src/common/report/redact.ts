@@ -38,7 +38,7 @@ export const redactDocument = (value: unknown): unknown => mapStrings(value, red
 export const redactManifest = (spec: unknown): unknown =>
   mapStrings(spec, (text, key) => redactText(shownSetting(key, shownRule(text))));
 
-/** Replaces these texts wherever they occur. Short ones would match too much, and reveal themselves. */
+/** Replaces these texts wherever they occur, except short ones, which would match ordinary words. */
 export function withoutTexts(value: unknown, texts: readonly string[]): unknown {
   const long = texts.filter(({ length }) => length >= 8).toSorted((a, b) => b.length - a.length);
   return mapStrings(value, (text) =>

@@ -2,8 +2,9 @@
  * Collects what a bug report needs. It is wanted when things are broken, so a part that can't be
  * read is replaced by its error, and the hosts of this machine are read without their agents.
  */
-import { listAgents, readApplied } from '../../common/client/admin.ts';
+import { readApplied } from '../../common/client/admin.ts';
 import { CONNECT_MS, type Cluster } from '../../common/client/cluster.ts';
+import { ownAgents } from '../../common/client/joined.ts';
 import type { Control } from '../../common/control.ts';
 import { redactDocument, redactManifest, withoutTexts } from '../../common/report/redact.ts';
 import { RELEASE } from '../../contract/release.ts';
@@ -62,12 +63,12 @@ async function clusterParts(
     'the status',
     readStatus({ ...control, timeoutMs: ANSWER_MS }, cluster),
   );
+  const own = await ownAgents(home, cluster.name);
   // Without a leading agent, these calls would only wait.
   const isLed = status?.agents.some(({ state }) => state === 'leader') === true;
   const manifest: Promise<{ spec: unknown } | null> = isLed
     ? cluster.document()
     : readApplied(home, cluster.name);
-  const own = (await listAgents(home)).filter((agent) => agent.cluster === cluster.name);
   const names = new Set([...cluster.hosts, ...(status?.agents.map(({ host }) => host) ?? [])]);
   const options = { signal, connectMs: CONNECT_MS, timeoutMs: ANSWER_MS };
   const readHost = async (host: string): Promise<unknown> =>
