@@ -32,10 +32,11 @@ const RELOAD_MS = 60_000;
 const POLL_MS = 20;
 /**
  * A worker's heap grows with its clients and their prepared statements. Its other objects live for
- * one message, so a larger young generation would only waste memory. So would V8's optimizing
- * compiler for the WebAssembly SQL parser, which runs once for each kind of statement.
+ * one request. V8 enlarges the young generation only while many of them survive, as when hundreds of
+ * clients wait for a connection; a small one would then pass them all to the old generation. V8's
+ * optimizing compiler would waste memory on the SQL parser, which runs once for each kind of statement.
  */
-const WORKER_FLAGS = ['--max-old-space-size=2048', '--max-semi-space-size=2', '--liftoff-only'];
+const WORKER_FLAGS = ['--max-old-space-size=2048', '--max-semi-space-size=16', '--liftoff-only'];
 
 /** A coordinator holds the rows that statements copy between nodes (sharding/execute/collect.ts). */
 const COORDINATOR_FLAGS = ['--max-old-space-size=4096'];
