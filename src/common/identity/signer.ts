@@ -39,11 +39,18 @@ function end(): void {
   worker = null;
 }
 
+const startThread = (): Worker => new Worker(programFile('signer'), { execArgv: [] });
+
+/** Lets the thread load while the caller does other work. If that fails, sign() reports it. */
+export function preloadSigner(): void {
+  if (worker === null) (worker = startThread()).once('error', end).unref();
+}
+
 /** Returns the certificate, without a final newline. Requests are carried out one after the other. */
 export function sign(draft: Draft): Promise<string> {
   const ask = async (): Promise<string> => {
     clearTimeout(idle);
-    worker ??= new Worker(programFile('signer'), { execArgv: [] });
+    worker ??= startThread();
     worker.ref();
     try {
       worker.postMessage(draft, []);

@@ -6,9 +6,11 @@ import { isDeepStrictEqual } from 'node:util';
 import { checkMachine, refuseAll } from '../../common/checks/machine.ts';
 import { volumesHere } from '../../common/storage.ts';
 import { stopAgent } from '../../common/process/launch.ts';
+import { preloadSigner } from '../../common/identity/signer.ts';
 import { engineOfCluster, recordEngine } from '../../engine/builds/chosen.ts';
 import { notesOn } from '../../manifest/notes.ts';
 import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
+import { allEnded } from '../../system/all-ended.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { agentDir, manifestFile } from '../../system/home.ts';
 import { refuseHalfAdopted } from '../adopt/note.ts';
@@ -52,7 +54,7 @@ interface Seed {
   origin?: string;
   /** Called before anything is created. */
   begin?: () => Promise<void>;
-  /** Creates the data. Called before the agent of the first member starts. */
+  /** Creates the data. Called before the agents get the manifest. */
   prepare?: (clusterId: string) => Promise<void>;
 }
 
@@ -66,6 +68,8 @@ export async function checkHere(
   { seed, demo = null }: Beginnings,
 ): Promise<string[]> {
   if (selfSufficient) return [];
+  // A new cluster needs certificates next.
+  if (present.file === null) preloadSigner();
   const hosts = Object.keys(spec.hosts).filter((host) => !remote.includes(host));
   const { problems, notes, major } = await checkMachine({
     home: control.home,
@@ -124,7 +128,16 @@ export async function prepareHere(
   }
   step('volumes');
   await makeVolumes(control, spec.cluster, plan.before);
-  await seed?.prepare?.(file.clusterId);
+  // Without a manifest, an agent leaves the data alone, so it can load while they are written. If it
+  // fails, or dies during a long restore, it is started again below.
+  if (seed?.prepare !== undefined)
+    [, changed] = await allEnded([
+      seed.prepare(file.clusterId),
+      startAgents(control, file, changed).then(
+        () => [],
+        () => changed,
+      ),
+    ]);
   step(file.agents.length === 1 ? 'agent' : `${file.agents.length} agents`);
   for (let left = PORT_TRIES; ; left -= 1) {
     try {
