@@ -54,11 +54,13 @@ export async function detachLoop(device: string): Promise<void> {
  *   by default since Linux 6.2.
  * - noatime: updating an access time is a write, and a write ends the sharing of that block.
  * - user_subvol_rm_allowed: lets an agent that does not run as root delete its members' subvolumes.
+ * - commit: btrfs frees a deleted snapshot only with its periodic commit, by default every 30 s. The
+ *   other replicas go on growing meanwhile.
  * - allocsize: without it, XFS preallocates up to a growing file's size beyond its end, and every
  *   replica occupies that space on its own.
  */
 const MOUNT_OPTIONS = {
-  btrfs: 'noatime,nodiscard,nosuid,nodev,user_subvol_rm_allowed',
+  btrfs: 'noatime,nodiscard,nosuid,nodev,user_subvol_rm_allowed,commit=10',
   xfs: 'noatime,nodiscard,nosuid,nodev,allocsize=1m',
 } as const;
 
