@@ -17,6 +17,11 @@ const { step } = tour;
 const noMicromamba =
   spawnSync('micromamba', ['--version']).status === 0 ? null : 'micromamba is not installed';
 
+const NAMES_KEPT_PASSWORD = {
+  code: 0,
+  stderr: expect.stringContaining('your roles (shop) do not change'),
+};
+
 let h1: TestCluster;
 let h2: TestCluster;
 let h3: TestCluster;
@@ -112,7 +117,8 @@ step("`host replace` gives a lost machine's replica to an empty one", async () =
 step('`rotate credentials` replaces what the lost machine knew', async () => {
   const [old] = await targetsIn(h1);
   const authority = await fileOfH2('ca.crt');
-  await h1.must('rotate', 'credentials', '--yes');
+  await h1.must('add', 'database', 'shop');
+  expect(await h1.cli('rotate', 'credentials', '--yes')).toMatchObject(NAMES_KEPT_PASSWORD);
   expect(await fileOfH2('ca.crt')).not.toContain(authority.trim());
   await expect
     .poll(() => queryAt(old!, 'select').catch(String), WAIT)
@@ -122,7 +128,9 @@ step('`rotate credentials` replaces what the lost machine knew', async () => {
 
 step('`host remove --force` removes a lost host with its replica', async () => {
   await loseH3();
-  await h1.must('host', 'remove', 'h3', '--force', '--yes');
+  expect(await h1.cli('host', 'remove', 'h3', '--force', '--yes')).toMatchObject(
+    NAMES_KEPT_PASSWORD,
+  );
   await expect
     .poll(() => h1.call('GET /v1/status', {}), WAIT)
     .toMatchObject({

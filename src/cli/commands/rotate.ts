@@ -35,12 +35,12 @@ function credentials(command: Command): void {
   command.option('-y, --yes', 'do not ask for confirmation').example('pgorbit rotate credentials');
   command.run<{ yes?: boolean }>(async (context, _operands, options) => {
     const consequence =
-      'applications will need the new URI (`pgorbit uri`) and the new ca.crt, and other command lines have to log in again';
+      'clients that verify the servers will need the new ca.crt (`pgorbit ca`), those of the superuser the new URI (`pgorbit uri`), and other command lines have to log in again';
     await confirm(context, [consequence], options);
     const result = await rotateCredentials(context);
     context.out.text(
       result.passwords
-        ? 'The certificate authority and the passwords were replaced.\n'
+        ? "The certificate authority and the passwords of pgorbit's roles were replaced.\n"
         : 'The certificate authority was replaced. The passwords stay, because the cluster has another site.\n',
     );
     context.out.document({ authority: true, ...result });

@@ -12,6 +12,7 @@ import { type Control, Deadline } from '../../common/control.ts';
 import { removeOwnAuthority } from '../../common/client/admin.ts';
 import { withClusterLock } from '../change/lock.ts';
 import { drive } from '../operate/drive.ts';
+import { rolePasswordWarnings } from '../plan/hosts.ts';
 
 export interface Renewed {
   /** The name of a host, or `admin` for the certificate of the command line. */
@@ -38,19 +39,22 @@ export const rotateAuthority = (caller: Control): Promise<Renewed[]> =>
   locked(caller, replaceAuthority);
 
 /**
- * Replaces the CA and then the passwords, and so everything that a former host may know.
+ * Replaces the CA and then the passwords of pgorbit's roles, which a former host may know.
  * @returns `passwords` is false if they have to stay, because the cluster has another site
  */
 export const rotateCredentials = (
   caller: Control,
 ): Promise<{ certificates: Renewed[]; passwords: boolean }> =>
   locked(caller, async (control, name) => {
-    const { agents } = await withNamedCluster(control, name, (cluster) => cluster.status());
+    const [{ agents }, { spec }] = await withNamedCluster(control, name, (cluster) =>
+      Promise.all([cluster.status(), cluster.document()]),
+    );
     requireRelease(agents, 'password-rotation', 'replacing the credentials');
     const certificates = await replaceAuthority(control, name);
     const { replaced } = await withNamedCluster(control, name, (cluster) =>
       cluster.call('POST /v1/passwords', {}, { signal: control.signal }),
     );
+    for (const warning of rolePasswordWarnings(spec)) control.progress.warn(warning);
     return { certificates, passwords: replaced };
   });
 

@@ -86,6 +86,7 @@ export function consequencesOf(
       ? []
       : [
           `because ${host} knew them, this changes ${changed.join(' and ')}; \`pgorbit host ${replaced ? 'replace' : 'remove'} ${host} --keep-credentials\` postpones that`,
+          ...rolePasswordWarnings(document.spec),
         ]),
   ];
 }
@@ -99,4 +100,15 @@ export function unreachableFrom(agents: readonly string[], address: string): str
     one.startsWith('127.') || one === '::1' || one === 'localhost';
   if (loopback(address) || agents.length === 0 || !agents.every(loopback)) return null;
   return `the agents listen on ${[...new Set(agents)].join(', ')}, which another machine can't reach: give the hosts of this machine an address of its network in the manifest`;
+}
+
+/** Every agent stores these passwords, but only their users know when applications can take new ones. */
+export function rolePasswordWarnings({ groups }: ClusterSpec): string[] {
+  const roles = new Set(
+    Object.values(groups).flatMap(({ roles: own = [] }) => own.map(({ name }) => name)),
+  );
+  if (roles.size === 0) return [];
+  return [
+    `the passwords of your roles (${[...roles].join(', ')}) do not change, and a former host's disk has them: change each with \`pgorbit password --user ROLE --generate\`, or in its password_file`,
+  ];
 }
