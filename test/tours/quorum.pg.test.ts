@@ -107,6 +107,7 @@ step('`version`, `engine ls`, `doctor` and `logs` describe what runs', async () 
 
 step('`doctor` collects a report from all hosts, without secrets or queries', async () => {
   await expect(ask("select 'a canary'::int")).rejects.toThrow('a canary');
+  await cluster.must('set', 'app.stripe=canary');
   const file = join(cluster.folder, 'report.json');
   expect(await cluster.must('doctor', '--report', file)).toMatchObject({ report: { missing: [] } });
   const text = await readFile(file, 'utf8');

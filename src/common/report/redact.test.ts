@@ -40,6 +40,9 @@ test.each([
     `n1 did not start: ${AT}FATAL:  out of memory`,
   ],
   ['postgresql://ann:canary@db/shop password=canary', 'postgresql://ann:***@db/shop password=***'],
+  ['app.stripe of group main: a; canary → b', 'app.stripe of group main: (not shown)'],
+  ["ALTER SYSTEM had set app.stripe to 'canary'", 'ALTER SYSTEM had set app.stripe to (not shown)'],
+  ['work_mem of group main: 4MB → 8MB', 'work_mem of group main: 4MB → 8MB'],
   ['https://canary answers', 'https://****** answers'],
 ])('the message %j becomes %j', (text, kept) => {
   expect(redactText(text)).toBe(kept);
@@ -57,7 +60,7 @@ test("an agent's log loses the rows and queries in the errors of servers", () =>
 test('a manifest keeps its harmless values', () => {
   const text = JSON.stringify(
     redactManifest({
-      settings: { work_mem: '8MB', 'app.token': 'canary', restore_command: 'canary' },
+      settings: { work_mem: '8MB', 'app.stripe': 'canary', restore_command: 'canary' },
       hba: ['host all all all ldap ldapbindpasswd=canary'],
       notify: [{ url: 'canary' }],
       verify: { sql: ['table canary'] },

@@ -10,6 +10,8 @@ const HIDDEN_KEY =
 /** Where pgorbit's own text goes on with a statement, or with what the server says about one. */
 const QUOTATION =
   /\b(select\s|insert\s+into\s|update\s+\S+\s+set\s|delete\s+from\s|(create|alter)\s+(role|user|table|function)\s|Failed process was running|LINE \d+:).*/is;
+/** Applications keep anything in settings of their own, whose names have a dot. */
+const CUSTOM_SETTING = /(\w\.\w+(?: of \w+ [^:]+: | = | to (?='))).*/s;
 /** The lines of loggers, routers and archivers (system/companion-log.ts). */
 const COMPANION_LINE = /^\d{4}-\d\d-\d\dT[\d:.]+Z \w+ /;
 
@@ -18,7 +20,9 @@ export function redactText(text: string): string {
   const at = severityAt(text);
   const own = at === -1 ? text : text.slice(0, at);
   const quoted = at === -1 ? [] : text.slice(at).split('\n').map(redactServerLine);
-  const kept = own.replace(QUOTATION, NOT_SHOWN) + quoted.filter(Boolean).join('\n');
+  const kept =
+    own.replace(QUOTATION, NOT_SHOWN).replace(CUSTOM_SETTING, `$1${NOT_SHOWN}`) +
+    quoted.filter(Boolean).join('\n');
   return withoutUrls(scrub(kept));
 }
 
@@ -36,7 +40,9 @@ export const redactDocument = (value: unknown): unknown => mapStrings(value, red
 
 /** Settings and access rules can have secrets in any form. */
 export const redactManifest = (spec: unknown): unknown =>
-  mapStrings(spec, (text, key) => redactText(shownSetting(key, shownRule(text))));
+  mapStrings(spec, (text, key) =>
+    key.includes('.') ? NOT_SHOWN : redactText(shownSetting(key, shownRule(text))),
+  );
 
 /** Replaces these texts wherever they occur, except short ones, which would match ordinary words. */
 export function withoutTexts(value: unknown, texts: readonly string[]): unknown {

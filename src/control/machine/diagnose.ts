@@ -154,13 +154,21 @@ async function citus(home: string): Promise<Result> {
 
 /** Looks for members that run an older minor release than their host has installed. */
 async function releases(control: Control): Promise<Result> {
+  const leaderless: string[] = [];
   const old = await Promise.all(
     (await listClusters(control.home)).map(async (name) => {
       const cluster = await Cluster.openWhole(control, name);
       // The cluster is incomplete: an `up` or a `destroy` was interrupted.
       if (!(cluster instanceof Cluster)) return [];
       try {
-        const { groups } = await readStatus(control, cluster);
+        const { groups, agents } = await readStatus(control, cluster);
+        if (
+          !agents.some(({ state }) => state === 'leader') &&
+          hostsWithoutRelease(groups).length > 0
+        ) {
+          leaderless.push(name);
+          return [];
+        }
         const phrases = [
           ...describeOutdated(groups.flatMap(outdated)),
           ...hostsWithoutRelease(groups).map(
@@ -174,6 +182,12 @@ async function releases(control: Control): Promise<Result> {
     }),
   );
   const found = old.flat();
+  if (found.length === 0 && leaderless.length > 0)
+    return {
+      state: 'warn',
+      found: `not checked, because no agent leads in ${leaderless.join(', ')}`,
+      mend: 'pgorbit status',
+    };
   return found.length === 0
     ? { state: 'ok', found: 'no member runs an older one than is installed' }
     : { state: 'warn', found: found.join('; '), mend: 'pgorbit upgrade' };
@@ -265,7 +279,7 @@ async function disk(home: string): Promise<Result> {
   return {
     state: free < 1 * GB ? 'fail' : 'warn',
     found: `${formatBytes(free)} free at ${at}`,
-    mend: 'free some space, or set PGORBIT_HOME to a larger disk',
+    mend: 'free some space, but never in pg_wal; a new cluster can also get a PGORBIT_HOME on a larger disk',
   };
 }
 

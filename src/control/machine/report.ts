@@ -4,13 +4,15 @@
  */
 import { readApplied } from '../../common/client/admin.ts';
 import { CONNECT_MS, type Cluster } from '../../common/client/cluster.ts';
-import { ownAgents } from '../../common/client/joined.ts';
+import { askOwnAgent, ownAgents } from '../../common/client/joined.ts';
 import type { Control } from '../../common/control.ts';
 import { redactDocument, redactManifest, withoutTexts } from '../../common/report/redact.ts';
+import type { AgentConfig } from '../../contract/home.ts';
 import { RELEASE } from '../../contract/release.ts';
 import { readHostReport } from '../../members/host-report.ts';
+import type { ClusterDocument } from '../../model/api.ts';
 import { isObject } from '../../model/schema.ts';
-import { hasCode, toReport } from '../../system/errors.ts';
+import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
 import { EventReader } from '../observe/events.ts';
 import { withClusterToRead } from '../observe/host-view.ts';
 import { readStatus } from '../observe/status.ts';
@@ -64,11 +66,7 @@ async function clusterParts(
     readStatus({ ...control, timeoutMs: ANSWER_MS }, cluster),
   );
   const own = await ownAgents(home, cluster.name);
-  // Without a leading agent, these calls would only wait.
   const isLed = status?.agents.some(({ state }) => state === 'leader') === true;
-  const manifest: Promise<{ spec: unknown } | null> = isLed
-    ? cluster.document()
-    : readApplied(home, cluster.name);
   const names = new Set([...cluster.hosts, ...(status?.agents.map(({ host }) => host) ?? [])]);
   const options = { signal, connectMs: CONNECT_MS, timeoutMs: ANSWER_MS };
   const readHost = async (host: string): Promise<unknown> =>
@@ -76,7 +74,10 @@ async function clusterParts(
       ? readHostReport(home, cluster.name, host)
       : (await cluster.callHost(host, 'GET /v1/host/report', {}, options)).report;
   const [spec, secrets, events, hosts] = await Promise.all([
-    part('the manifest', manifest).then((found) => found?.spec ?? null),
+    part('the manifest in force', isLed ? cluster.document() : lastDocument(control, own)).then(
+      async (found) =>
+        (found ?? (await part('the manifest', readApplied(home, cluster.name))))?.spec ?? null,
+    ),
     isLed ? cluster.secrets().catch(() => null) : null,
     part('the events', new EventReader(cluster).next()),
     Promise.all([...names].map(async (host) => [host, await part(`host ${host}`, readHost(host))])),
@@ -91,6 +92,18 @@ async function clusterParts(
       ...valuesOf(spec, /^(sql|url)$/),
     ],
   };
+}
+
+/** Without a leading agent, each agent still knows the last manifest that it has received. */
+async function lastDocument(control: Control, own: AgentConfig[]): Promise<ClusterDocument> {
+  for (const config of own) {
+    const document = (await askOwnAgent(control, config))?.document;
+    if (document != null) return document;
+  }
+  throw new PgorbitError(
+    'agent-unreachable',
+    'no agent knows it; the one that was last applied on this machine may be older',
+  );
 }
 
 /** The texts below all keys that match. */

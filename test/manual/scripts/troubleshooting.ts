@@ -57,7 +57,7 @@ export const sitting: Sitting = {
             await reader.run(showing('#a-full-disk'));
           },
         },
-        { at: 'du -xh', on: ['db3'] },
+        { at: 'du -axh', on: ['db3'] },
         { at: 'rm /srv', on: ['db3'] },
         { at: 'status --check', before: 'healthy' },
 
@@ -110,11 +110,14 @@ export const sitting: Sitting = {
         {
           at: 'pgorbit status',
           before: async (reader) => {
+            await reader.run('pgorbit set work_mem=7MB', 'db2');
             await reader.lose('db2');
             await lose('db3', '#two-machines-are-lost')(reader);
           },
           // The machine that has joined after `host replace` counts, too.
           shows: /1 of 3 agents answers/,
+          after: `pgorbit doctor --report lost.json || test -s lost.json
+            jq -e '.manifest.groups.main.settings.work_mem == "7MB" and all(.checks[]; .mend != "pgorbit upgrade")' lost.json`,
         },
         {
           at: '--take-over',
