@@ -12,6 +12,7 @@ import { median } from './lib/stats.ts';
 const YEAR = { backups: 365, primaries: 50, manifests: 100, logins: 100_000 };
 const QUICK_YEAR = { backups: 8, primaries: 8, manifests: 8, logins: 800 };
 const QUARTERS = 4;
+const WEEKS = 52;
 
 export const bench: Bench = {
   summary: "whether anything grows in a cluster that gets a year's events",
@@ -27,6 +28,7 @@ export const bench: Bench = {
       const due = (total: number): number =>
         Math.floor((total * day) / days) - Math.floor((total * (day - 1)) / days);
       await Promise.all([ageing.backUp(), ageing.logIn(due(year.logins))]);
+      if (due(WEEKS) > 0) await ageing.expireBackups();
       if (due(year.manifests) > 0) await ageing.changeManifest();
       if (due(year.primaries) > 0) failovers.push(...(await ageing.changePrimary()));
       if (day % 10 === 0) say(`day ${day}`);

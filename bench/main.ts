@@ -41,7 +41,7 @@ const USAGE = `usage: npm run bench -- NAME [--json] [--quick] [--rounds N] [--r
          [--groups shared,quorum] [--receivers standby,standby_tls] [--steps switchover]
        npm run bench -- all [TABLE...] [--continue] [--saved] [--quick] [--rounds N] [--release COMMIT]
 
-"all" writes the tables of docs/benchmarks.md, which need at least ${LEAST_ROUNDS} rounds.
+"all" writes the tables of docs/benchmarks.md, which need at least ${LEAST_ROUNDS} rounds unless they are long.
 With --quick or --release, it only prints them.
 
   --quick     uses small sizes, and one round
@@ -76,6 +76,9 @@ const { json, quick, release, continue: continues, saved, ...only } = values;
 // pgorbit enables TLS on loopback addresses for PostgreSQL 15. libpq would use it, while pgorbit's
 // own clients do not, which would distort comparisons.
 process.env['PGSSLMODE'] = 'disable';
+
+// With this variable, Node parses all certificate authorities at each start of a command.
+delete process.env['NODE_EXTRA_CA_CERTS'];
 
 process.exitCode = await main();
 

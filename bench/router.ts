@@ -21,7 +21,7 @@ import { median, ratio, significant } from './lib/stats.ts';
 
 const SLICE_S = 2;
 /** The warm-up time in seconds, during which Node compiles code and pgpool2 connects. */
-const WARM_S = 3;
+const WARM_S = 5;
 /** The code of a login is compiled only after thousands of them. */
 const WARM_LOGINS_S = 10;
 /** Arguments of pgbench. */

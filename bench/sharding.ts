@@ -1,7 +1,6 @@
 /**
  * Compares a sharded cluster of three datanodes with one plain server of the same version and
- * settings, and its selects by key with those of an earlier release. All run on one machine, so the
- * datanodes share its cores.
+ * settings. All run on one machine, so the datanodes share its cores.
  */
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -10,7 +9,6 @@ import { TestShards } from '../src/sharding/testing/test-shards.ts';
 import { TestPostgres } from '../src/wal/testing/postgres.ts';
 import { cleanUpWith } from '../test/support/cleanup.ts';
 import { mustRun } from '../test/support/program.ts';
-import { buildRelease } from '../test/support/releases.ts';
 import {
   chosen,
   roundsOf,
@@ -24,7 +22,6 @@ import { initialise, tool, VERSION } from './lib/pgbench.ts';
 import { lineitems, QUERIES, SETTINGS, tables, throughput } from './lib/sharded-load.ts';
 import { median, ratio, significant } from './lib/stats.ts';
 
-const RELEASE = 'e0737a87';
 const SINGLE = 'one server';
 
 /** Each of pgbench's clients has its own row, so none would wait for another on one server. */
@@ -42,10 +39,10 @@ type Step = (
 const STEPS: Record<string, Step> = { transactions, queries, prisma };
 
 export const bench: Bench = {
-  summary: `a sharded cluster beside one server and the release ${RELEASE}`,
+  summary: 'a sharded cluster beside one server',
   run: async (context) => {
     const steps = chosen(context, 'steps', [...Object.keys(STEPS), 'migration']);
-    const shards = await start(TestShards);
+    const shards = await start(SETTINGS);
     const single = await TestPostgres.create(VERSION, { settings: SETTINGS });
     cleanUpWith(() => single.destroy());
     const { rows, ratios }: BenchResult = { rows: [], ratios: {} };
@@ -73,8 +70,7 @@ export const bench: Bench = {
 /** Unlike the other steps, this keeps `fsync` on, which takes much of the time of DDL. Each turn has a new database. */
 async function migrations(context: BenchContext): Promise<BenchResult> {
   const settings = { ...SETTINGS, fsync: 'on' };
-  const shards = await TestShards.start(VERSION, { settings, isShared: true });
-  cleanUpWith(() => shards.stop());
+  const shards = await start(settings);
   const single = await TestPostgres.create(VERSION, { settings });
   cleanUpWith(() => single.destroy());
   const rows: Row[] = [];
@@ -112,9 +108,9 @@ async function migrations(context: BenchContext): Promise<BenchResult> {
   return { rows, ratios };
 }
 
-async function start(kind: typeof TestShards): Promise<TestShards> {
+async function start(settings: typeof SETTINGS): Promise<TestShards> {
   // With `isShared`, the coordinator takes locks on the gtm as if there were other coordinators.
-  const shards = await kind.start(VERSION, { settings: SETTINGS, isShared: true });
+  const shards = await TestShards.start(VERSION, { settings, isShared: true });
   cleanUpWith(() => shards.stop());
   return shards;
 }
@@ -135,15 +131,12 @@ async function* transactions(
   single: TestPostgres,
   quick: boolean,
 ): ReturnType<Step> {
-  const file = join(await buildRelease(RELEASE), 'src/sharding/testing/test-shards.ts');
-  const earlier = (await import(file)) as { TestShards: typeof TestShards };
   const both = urisOf(shards, single);
-  const all = { ...both, [RELEASE]: (await start(earlier.TestShards)).uri };
-  for (const uri of Object.values(all)) await initialise(uri, quick ? 1 : 10);
+  for (const uri of Object.values(both)) await initialise(uri, quick ? 1 : 10);
   const pgbench = (uris: Record<string, string>, ...args: string[]): Turns =>
     turnsOf(uris, (uri) => throughput(uri, args));
-  yield ['select by key', pgbench(all, '-S')];
-  yield ['select by key, prepared', pgbench(all, '-S', '-M', 'prepared')];
+  yield ['select by key', pgbench(both, '-S')];
+  yield ['select by key, prepared', pgbench(both, '-S', '-M', 'prepared')];
 
   const script = join(single.dir, 'own-row.sql');
   await writeFile(script, OWN_ROW);

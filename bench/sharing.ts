@@ -9,7 +9,7 @@ import { sleep } from '../src/system/lifecycle.ts';
 import { cleanUpWith } from '../test/support/cleanup.ts';
 import { TestCluster } from '../test/support/cluster.ts';
 import { sharedManifest } from '../test/support/manifest.ts';
-import { startProgram } from '../test/support/program.ts';
+import { runProgram, startProgram } from '../test/support/program.ts';
 import { makeTestVolume } from '../test/support/volume.ts';
 import type { Bench, BenchContext, Row } from './lib/bench.ts';
 import { addedBy } from './lib/blocks.ts';
@@ -22,7 +22,9 @@ const REPLICAS = 3;
 /** With few clients, slow flushes would keep them below this rate. */
 const WRITERS = ['--client=24', '--rate=200'];
 const READERS = ['--client=6', '--rate=100', '--select-only', '--protocol=prepared'];
-const LOOK_MS = 10_000;
+const DF_MS = 5_000;
+/** Reading all extents takes seconds, and slows the writers down. */
+const EXTENTS_MS = 30_000;
 
 export const bench: Bench = {
   summary: 'the copies of the data that a primary and three replicas occupy under load',
@@ -34,6 +36,7 @@ export const bench: Bench = {
     const ratios = {
       peak_copies: worst('peakCopies'),
       peak_copies_with_wal: worst('peakCopiesWithWal'),
+      peak_copies_by_df: worst('peakCopiesByDf'),
       client_errors: worst('clientErrors'),
     };
     return { rows, ratios };
@@ -64,21 +67,28 @@ async function measure({ quick, only, say }: BenchContext): Promise<Row> {
     await cluster.must('scale', '--replicas', String(REPLICAS));
     const [rw, ro] = [await uriOf('--endpoint', 'rw'), await uriOf('--endpoint', 'ro')];
     const before = await clonesOf(cluster);
-    const [looks, writers, readers] = await Promise.all([
-      watch(volume.path, seconds, say),
+    const primary = volumeMemberDir(volume.path, 'test', 'main', 'n1');
+    const [looks, byDf, writers, readers] = await Promise.all([
+      sample(seconds, EXTENTS_MS, async () => {
+        const look = await copiesByExtents(primary);
+        say(`${look.data} copies, ${look.withWal} with WAL, ${await copiesByDf(primary)} by df`);
+        return look;
+      }),
+      sample(seconds, DF_MS, () => copiesByDf(primary)),
       load(rw, seconds, WRITERS),
       load(ro, seconds, READERS),
       // No replica drifts far enough in so short a time.
-      quick && sleep(LOOK_MS / 2).then(() => cluster.must('volume', 'reclaim', '--reclone')),
+      quick && sleep(DF_MS).then(() => cluster.must('volume', 'reclaim', '--reclone')),
     ]);
+    const { used } = await usage(cluster);
     for (const error of [...writers.errors, ...readers.errors]) say(error);
-    const peak = (key: keyof Copies): number => Math.max(...looks.map((look) => look[key]));
     return {
       scale,
       seconds,
-      peakCopies: peak('data'),
-      peakCopiesWithWal: peak('withWal'),
-      peakCopiesByDf: peak('byDf'),
+      peakCopies: Math.max(...looks.map(({ data }) => data)),
+      peakCopiesWithWal: Math.max(...looks.map(({ withWal }) => withWal)),
+      peakCopiesByDf: Math.max(...byDf),
+      ...Object.fromEntries(Object.entries(used!).map(([part, bytes]) => [`${part}Bytes`, bytes])),
       reclones: (await clonesOf(cluster)) - before,
       writeTps: Math.round(writers.tps),
       readTps: Math.round(readers.tps),
@@ -113,34 +123,33 @@ async function load(uri: string, seconds: number, options: string[]): Promise<Lo
   return readLoad(code, stdout, stderr);
 }
 
-interface Copies {
-  /** The blocks of all members' files outside pg_wal, including the data that a reclone sets aside. */
-  data: number;
-  withWal: number;
-  /** Adds metadata, deleted snapshots, and the overwritten parts of extents that btrfs still keeps. */
-  byDf: number;
-}
-
-async function watch(volume: string, seconds: number, say: BenchContext['say']): Promise<Copies[]> {
-  const primary = volumeMemberDir(volume, 'test', 'main', 'n1');
-  const group = dirname(primary);
-  const looks: Copies[] = [];
+async function sample<T>(seconds: number, everyMs: number, look: () => Promise<T>): Promise<T[]> {
+  const looks: T[] = [];
   for (const end = performance.now() + seconds * 1000; performance.now() < end;) {
-    await sleep(Math.min(LOOK_MS, end - performance.now()));
-    const folders = (await readdir(group)).map((name) => join(group, name));
-    const added = await addedBy([...new Set([primary, ...folders])]);
-    const sum = (kind: 'data' | 'wal'): number => added.reduce((all, one) => all + one[kind], 0);
-    const { data, wal } = added[0]!;
-    const { blocks, bfree, bsize } = await statfs(volume);
-    const look = {
-      data: significant(sum('data') / data),
-      withWal: significant((sum('data') + sum('wal')) / (data + wal)),
-      byDf: significant(((blocks - bfree) * bsize) / (data + wal)),
-    };
-    looks.push(look);
-    say(
-      `${look.data} copies of ${Math.round(data / 2 ** 20)} MB, ${look.withWal} with WAL, ${look.byDf} by df`,
-    );
+    await sleep(Math.min(everyMs, end - performance.now()));
+    looks.push(await look());
   }
   return looks;
+}
+
+/** Counts the blocks of all members' files, including the data that a reclone sets aside. */
+async function copiesByExtents(primary: string): Promise<{ data: number; withWal: number }> {
+  const group = dirname(primary);
+  const folders = (await readdir(group)).map((name) => join(group, name));
+  const added = await addedBy([...new Set([primary, ...folders])]);
+  const sum = (kind: 'data' | 'wal'): number => added.reduce((all, one) => all + one[kind], 0);
+  const { data, wal } = added[0]!;
+  return {
+    data: significant(sum('data') / data),
+    withWal: significant((sum('data') + sum('wal')) / (data + wal)),
+  };
+}
+
+/** Counts all used space except the primary's WAL, with metadata and what btrfs has not freed. */
+async function copiesByDf(primary: string): Promise<number> {
+  // du counts each file once, so the second line lacks the WAL. Files may disappear meanwhile.
+  const { stdout } = await runProgram('du', ['-sB1', join(primary, 'data/pg_wal'), primary]);
+  const [wal, data] = stdout.split('\n').map((line) => Number.parseInt(line, 10));
+  const { blocks, bfree, bsize } = await statfs(primary);
+  return significant(((blocks - bfree) * bsize - wal!) / data!);
 }

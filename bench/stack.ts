@@ -6,10 +6,9 @@
 import { sleep } from '../src/system/lifecycle.ts';
 import { commandOf } from '../src/system/proc.ts';
 import { TestCluster } from '../test/support/cluster.ts';
-import { mustRun } from '../test/support/program.ts';
 import { chosen, roundsOf, type Bench, type BenchResult, type Row } from './lib/bench.ts';
 import { loggedRun } from './lib/pgbench-log.ts';
-import { initialise, tool } from './lib/pgbench.ts';
+import { initialise } from './lib/pgbench.ts';
 import { cpuSecondsWithChildren, proportionalBytes } from './lib/proc.ts';
 import { median, ratio, significant } from './lib/stats.ts';
 import { startPatroni } from './stack/patroni.ts';
@@ -23,11 +22,12 @@ const LOADS: Record<string, string[]> = {
   'new connections': ['--select-only', '--connect'],
 };
 const CLIENTS = [16, 500];
-const TURN_S = 5;
+const TURN_S = 4;
+const TURN_LOGINS = 128;
 /** The tables fit into shared_buffers, and have about as many branches as there are connections. */
 const SCALE = 25;
-const WARM_S = 5;
-const IDLE_S = 20;
+/** One loop of Patroni. */
+const IDLE_S = 10;
 const PEER = 'Patroni';
 
 export const bench: Bench = {
@@ -44,22 +44,17 @@ export const bench: Bench = {
     ];
     for (const { uris } of stacks) await initialise(Object.values(uris)[0]!, quick ? 2 : SCALE);
     const ways = stacks.flatMap((stack) =>
-      Object.entries(stack.uris).map(([way, uri]) => ({ stack, way, uri })),
+      Object.entries(stack.uris).map(([way, uri]) => ({ way, uri })),
     );
     const rows: Row[] = [];
     for (const clients of quick ? CLIENTS.slice(0, 1) : CLIENTS) {
-      // pgbench's time includes the first logins, although its rate does not.
-      const loginSeconds = new Map<string, number>();
-      for (const { way, uri } of ways) loginSeconds.set(way, await timeOfLogins(uri, clients));
-      say(`${clients} logins: ${JSON.stringify(Object.fromEntries(loginSeconds))}`);
       for (const load of loads) {
         const args = LOADS[load]!;
-        for (const one of clients === CLIENTS[0] ? ways : [])
-          await turn(one, args, clients, quick ? 1 : WARM_S);
+        if (clients === CLIENTS[0] && !quick)
+          for (const { uri } of ways) await turn(uri, args, clients);
         for (const round of rounds)
           for (const one of round % 2 === 1 ? ways : ways.toReversed()) {
-            const seconds = TURN_S + Math.round(loginSeconds.get(one.way)!);
-            const figures = await turn(one, args, clients, seconds);
+            const figures = await turn(one.uri, args, clients);
             rows.push({ load, clients, round, way: one.way, ...figures });
             say(JSON.stringify(rows.at(-1)));
           }
@@ -67,17 +62,12 @@ export const bench: Bench = {
     }
     const ratios = ratiosOf(rows);
     say('idle');
-    await sleep(quick ? 0 : IDLE_S * 1000);
+    await sleep(quick ? 0 : 2 * IDLE_S * 1000);
     for (const round of rounds)
       rows.push(...(await Promise.all(stacks.map((stack) => idle(stack, round, quick)))));
     return { rows, ratios };
   },
 };
-
-async function timeOfLogins(uri: string, clients: number): Promise<number> {
-  const args = ['-n', '--select-only', `--client=${clients}`, '--jobs=2', '--transactions=1', uri];
-  return significant((await mustRun(tool('pgbench'), args)).ms / 1000);
-}
 
 const sum = (pids: number[], measure: (pid: number) => number): number =>
   pids.reduce((total, pid) => total + measure(pid), 0);
@@ -85,23 +75,30 @@ const sum = (pids: number[], measure: (pid: number) => number): number =>
 const withoutPostgres = (pids: number[]): number[] =>
   pids.filter((pid) => !/(^|\/)postgres(:|$)/.test(commandOf(pid)[0] ?? ''));
 
-async function turn(
-  { stack, uri }: { stack: Stack; uri: string },
-  load: string[],
-  clients: number,
-  seconds: number,
-): Promise<Row> {
-  const own = withoutPostgres(await stack.pids());
-  const before = sum(own, cpuSecondsWithChildren);
-  const args = [...load, `--client=${clients}`, '--jobs=2', `--time=${seconds}`, uri];
-  const { transactions, stdout, stderr } = await loggedRun(args);
-  const tps = Number(/^tps = ([\d.]+)/m.exec(stdout)?.[1]);
+/** pgbench's `--time` would include the first logins, which take many seconds with 500 clients. */
+async function turn(uri: string, load: string[], clients: number): Promise<Row> {
+  const logsIn = load.includes('--connect');
+  const length = logsIn
+    ? [`--transactions=${Math.ceil(TURN_LOGINS / clients)}`]
+    : ['--time=600', '--progress=1'];
+  const args = [...load, ...length, `--client=${clients}`, '--jobs=2', uri];
+  const reports: number[] = [];
+  const over = new AbortController();
+  const { transactions, stdout, stderr } = await loggedRun(args, undefined, over.signal, () => {
+    if (reports.push(Date.now()) > TURN_S) over.abort();
+  });
+  const [from = 0, to = Infinity] = [reports[0], reports[TURN_S]];
+  const micros = transactions
+    .filter(({ endedAt }) => endedAt >= from && endedAt < to)
+    .map((one) => one.micros)
+    .toSorted((a, b) => a - b);
+  const tps = logsIn
+    ? Number(/^tps = ([\d.]+)/m.exec(stdout)?.[1])
+    : (1000 * micros.length) / (to - from);
   if (!(tps > 0) || stderr.includes('error'))
     throw new Error(`pgbench failed: ${stderr || stdout}`);
-  const micros = transactions.map((one) => one.micros).toSorted((a, b) => a - b);
   const p99Ms = significant(micros[Math.floor(micros.length * 0.99)]! / 1000);
-  const cpuUs = Math.round((1e6 * (sum(own, cpuSecondsWithChildren) - before)) / micros.length);
-  return { tps: significant(tps, 4), p99Ms, cpuUs };
+  return { tps: significant(tps, 4), p99Ms };
 }
 
 /** The memory leaves PostgreSQL out. The processor time includes it, because both stacks poll it. */

@@ -1,5 +1,6 @@
 /** A quorum group with a router, a logger and backups, and the events that it sees in a year. */
 import { join } from 'node:path';
+import { quickPassword } from '../../src/router/testing/test-server.ts';
 import { sleep } from '../../src/system/lifecycle.ts';
 import type { TestCluster } from '../../test/support/cluster.ts';
 import { connectToWriter, targetsOf, type Target } from '../../test/support/connect.ts';
@@ -7,6 +8,7 @@ import { mustRun } from '../../test/support/program.ts';
 import { tool, VERSION } from '../lib/pgbench.ts';
 import { seconds } from '../lib/stats.ts';
 
+const USER = 'visitor';
 const KEPT_BACKUPS = '14';
 /** One login in this many uses TLS. */
 const TLS_EVERY = 20;
@@ -38,8 +40,16 @@ groups:
       n3: { host: h3, role: logger, port: ${port + 13} }
 `);
     await cluster.must('add', 'database', 'shop');
+    // The iterations of SCRAM cost only the client, but with the usual 4,096 most of the run.
+    await cluster.must(
+      'sql',
+      '-c',
+      `create role ${USER} login in role shop ${quickPassword(USER)}`,
+    );
+    const uri = new URL(await cluster.uri('--user', 'shop'));
+    uri.username = uri.password = USER;
     const uris = [await cluster.uri('--member', 'n1'), await cluster.uri('--member', 'n2')];
-    return new AgeingCluster(cluster, await cluster.uri('--user', 'shop'), uris.flatMap(targetsOf));
+    return new AgeingCluster(cluster, uri.href, uris.flatMap(targetsOf));
   }
 
   private constructor(cluster: TestCluster, uri: string, members: Target[]) {
@@ -48,9 +58,12 @@ groups:
     this.#members = members;
   }
 
-  /** Retention by days would keep all backups of an hour, so they are kept by their number. */
   async backUp(): Promise<void> {
     await this.#cluster.must('backup');
+  }
+
+  /** Retention by days would keep all backups of an hour, so they are kept by their number. */
+  async expireBackups(): Promise<void> {
     await this.#cluster.must('backup', 'rm', '--keep', KEPT_BACKUPS);
   }
 

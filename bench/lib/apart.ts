@@ -15,7 +15,7 @@ export async function runApart(args: readonly string[], release?: string): Promi
     // Ctrl-C must reach it only once, from here: a second signal would end its cleanup.
     'setsid',
     [process.execPath, 'scripts/run.mjs', 'bench/main.ts', ...args, '--json'],
-    release === undefined ? { cwd: ROOT } : await prepare(release),
+    { cwd: release === undefined ? ROOT : await prepare(release) },
   );
   child.stderr!.pipe(process.stderr);
   const stop = cleanUpWith(async () => {
@@ -31,12 +31,11 @@ export async function runApart(args: readonly string[], release?: string): Promi
  * Builds a commit, and gives it the present benchmarks, so that both are measured alike. They use
  * that commit's `src` and `test/support`, which therefore must have what they import.
  */
-async function prepare(release: string): Promise<{ cwd: string; env: NodeJS.ProcessEnv }> {
+async function prepare(release: string): Promise<string> {
   const parse = async (...args: string[]): Promise<string> =>
     (await mustRun('git', ['rev-parse', ...args], { cwd: ROOT })).stdout.trim();
   const cwd = await buildRelease(await parse('--short=8', `${release}^{commit}`));
   await rm(join(cwd, 'bench'), { recursive: true, force: true });
   await cp(join(ROOT, 'bench'), join(cwd, 'bench'), { recursive: true });
-  // A benchmark may build a further commit as a contender.
-  return { cwd, env: { ...process.env, GIT_DIR: await parse('--absolute-git-dir') } };
+  return cwd;
 }

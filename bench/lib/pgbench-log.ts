@@ -15,17 +15,23 @@ interface Logged {
 /**
  * @param input the script, for the argument `--file=-`
  * @param over ends a run with `--time` early
+ * @param onProgress is called for each report of `--progress`, which begin when all have logged in
  */
 export async function loggedRun(
   args: string[],
   input?: string,
   over?: AbortSignal,
+  onProgress?: () => void,
 ): Promise<{ transactions: Logged[]; stdout: string; stderr: string }> {
   const cwd = mkdtempSync(join(tmpdir(), 'pgorbit-pgbench-'));
   try {
     const running = startProgram(tool('pgbench'), ['-n', '--log', ...args], { cwd, input });
     // With this signal, pgbench completes its transactions and its log.
     over?.addEventListener('abort', () => void running.stop('SIGALRM'));
+    running.child.stderr!.on(
+      'data',
+      (text: string) => text.includes('progress:') && onProgress?.(),
+    );
     const ended = await running.ended;
     const transactions = readdirSync(cwd)
       .flatMap((file) => readFileSync(join(cwd, file), 'utf8').split('\n').slice(0, -1))

@@ -34,7 +34,7 @@ export async function all(names: readonly string[], options: AllOptions): Promis
   for (const name of names.length > 0 ? names : Object.keys(SECTIONS))
     try {
       const measurement = await measure(name, options);
-      const text = render(SECTIONS[name]!, measurement, isTrial ? 1 : LEAST_ROUNDS);
+      const text = render(SECTIONS[name]!, measurement, isTrial ? 1 : undefined);
       console.log(`${name}${options.release ? ` at ${options.release}` : ''}:\n\n${text}\n`);
       if (!isTrial) await writeFile(PAGE, withSection(await readFile(PAGE, 'utf8'), name, text));
     } catch (error) {

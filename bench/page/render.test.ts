@@ -40,6 +40,12 @@ test.each([
   expect(() => shown(OURS, rows)).toThrow(message);
 });
 
+test('a long benchmark may have a single round', () => {
+  const rows = [...rounds('ours', [3]), ...rounds('peer', [2])];
+  const text = render({ ...SECTION, rounds: 1 }, { command: 'router', machine, rows });
+  expect(text).toContain('| reads | 3 | 1.5 |');
+});
+
 test('only the text between the markers is replaced', () => {
   const page = 'a\n<!--x-y-->b<!--/x-y-->\n<!--x-->old<!--/x-->\nc';
   expect(withSection(page, 'x', '$&')).toBe(page.split('old').join('\n\n$&\n\n'));

@@ -9,7 +9,7 @@ export const LEAST_ROUNDS = 3;
 export interface Section {
   /** The arguments of `npm run bench`, without `--rounds`. */
   command: string;
-  /** The default is LEAST_ROUNDS. */
+  /** The default is LEAST_ROUNDS. Only a round of over five minutes justifies fewer. */
   rounds?: number;
   tables: Table[];
   /** Columns that count what must never happen, such as lost commits. */
@@ -24,9 +24,9 @@ export interface Measurement {
 
 /** @throws if the run had a fault, a column has no figure, or a figure has too few rounds */
 export function render(
-  { tables, faults = [] }: Section,
+  { tables, faults = [], rounds = LEAST_ROUNDS }: Section,
   { command, machine, rows }: Measurement,
-  leastRounds = LEAST_ROUNDS,
+  leastRounds = Math.min(rounds, LEAST_ROUNDS),
 ): string {
   for (const column of faults) {
     const count = rows.reduce((sum, row) => sum + Number(row[column] ?? 0), 0);
