@@ -200,6 +200,7 @@ describe.each(onVersion(18))(`backups of PostgreSQL %i`, (version) => {
     );
     while (!existsSync(log)) await sleep(5);
     await killed.stop('SIGKILL');
+    expect((await cluster.cli('--cluster', 'latest', 'status')).stderr).toContain('half restored');
     expect(await cluster.cli('--cluster', 'latest', 'up')).toMatchObject({
       code: 3,
       stderr: expect.stringContaining('half restored'),

@@ -117,7 +117,7 @@ export const SECTIONS: Record<string, Section> = {
           'set aside': megabytes('copiesBytes'),
           'not freed by btrfs': megabytes('unreferencedBytes'),
           reserve: megabytes('reserveBytes'),
-          'kept for metadata': megabytes('otherBytes'),
+          metadata: megabytes('otherBytes'),
         },
       },
     ],

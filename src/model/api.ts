@@ -236,10 +236,8 @@ const usedBytes = object({
   copies: described(number, 'what branches, drills and data that are set aside add'),
   reserve: number,
   unreferenced: described(number, "on btrfs, file data that none of pgorbit's files refers to"),
-  other: described(
-    number,
-    "the file system's metadata and reserves; unless on btrfs, others' files",
-  ),
+  other: described(number, "the file system's metadata; unless on btrfs, also others' files"),
+  withheld: described(number, 'what `df` shows neither as used nor as available'),
 });
 export type UsedBytes = TypeOf<typeof usedBytes>;
 

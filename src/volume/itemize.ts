@@ -36,6 +36,7 @@ export function itemize(usage: VolumeUsage, ballast: number, dataBytes: number |
     return taken;
   };
   const files = usage.members.reduce((sum, { exclusive }) => sum + exclusive, usage.shared);
+  const withheld = take(left - usage.occupied);
   return {
     data: take(files - usage.wal),
     wal: take(usage.wal),
@@ -43,5 +44,6 @@ export function itemize(usage: VolumeUsage, ballast: number, dataBytes: number |
     reserve: take(ballast),
     unreferenced: take((dataBytes ?? 0) - files - usage.beside - ballast),
     other: take(left),
+    withheld,
   };
 }

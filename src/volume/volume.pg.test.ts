@@ -126,6 +126,7 @@ describe.skipIf(why !== null)(
           const usage = await volume.usage(members, await foldersBeside([dirOf('n1')]));
           const used = itemize(usage, 0, await btrfsDataBytes(volume.path));
           expect(Object.values(used).reduce((a, b) => a + b)).toBe(usage.total - usage.free);
+          expect(usage.total - usage.free - used.withheld).toBe(usage.occupied);
           return used;
         };
         const files = [join(dirOf('n1'), 'data/large'), join(dirOf('n2'), 'data/other')];

@@ -1,4 +1,5 @@
 import type { Cluster } from '../../common/client/cluster.ts';
+import { isHalfRestored } from '../../control/backup/restoring.ts';
 import { dismissalsHere } from '../../control/hosts/dismiss-here.ts';
 import { readStatus } from '../../control/observe/status.ts';
 import { overallState } from '../../decide/cluster/health.ts';
@@ -37,6 +38,10 @@ export const define: Define = (command) => {
     for (const { message, hint } of await dismissalsHere(context))
       context.progress.warn(`${message}; ${hint}`);
     await withClusterToRead(context, async (cluster) => {
+      if (await isHalfRestored(context.home, cluster.name))
+        context.progress.warn(
+          `cluster ${cluster.name} is only half restored: unless \`pgorbit restore\` is still running, run it again, or \`pgorbit destroy\``,
+        );
       if (options.watch === true) return watch(context, cluster);
       const { text, document } = await look(context, cluster);
       context.out.text(text);

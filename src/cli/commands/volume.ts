@@ -105,7 +105,7 @@ function reclaim(command: Command): void {
     );
     const freed = shared.reduce((sum, one) => sum + one.freed, 0);
     context.out.text(
-      `${formatBytes(freed)} of WAL shared again${recloned.length === 0 ? '' : `; recloned: ${recloned.join(', ')}`}. \`pgorbit volume du\` shows what is left.\n`,
+      `${formatBytes(freed)} of WAL shared again${recloned.length === 0 ? '' : `; recloned the replicas of ${recloned.join(', ')}`}. \`pgorbit volume du\` shows what is left; btrfs can take a minute to free the space.\n`,
     );
     context.out.document({ shared, recloned });
   });

@@ -360,6 +360,7 @@ function renderUsed({ driver }: VolumeStatus, used: UsedBytes): string {
     [used.reserve, "pgorbit's reserve"],
     [used.unreferenced, 'overwritten parts of extents, deleted snapshots, and files of others'],
     [used.other, `the file system's own needs${driver === 'btrfs' ? '' : ', and files of others'}`],
+    [used.withheld, "the file system's reserve, which df shows neither as used nor as available"],
   ];
   const rows = parts.filter(([bytes]) => bytes > 0);
   return renderTable(

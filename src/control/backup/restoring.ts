@@ -61,10 +61,10 @@ export async function makeWay(control: Control, cluster: string): Promise<void> 
       hint: 'choose another name or another PGORBIT_HOME; only --in-place restores into an existing cluster',
     });
   }
-  control.progress.note(
-    `an earlier restore of cluster ${cluster} was interrupted: its files are removed first`,
-  );
   await clearHalfRestored(control, cluster);
+  control.progress.note(
+    `an earlier restore of cluster ${cluster} was interrupted: its files were removed`,
+  );
 }
 
 /**
