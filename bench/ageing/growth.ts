@@ -6,6 +6,7 @@ const TOLERATED = 1.2;
 
 /** What fills up by design, with the limits of docs/architecture/files.md. */
 const LIMITS: Readonly<Record<string, number>> = {
+  'archiver, MB': 256,
   "an agent's log, MB": 16,
   "an agent's other logs, MB": 256,
   "an agent's events, MB": 2,
