@@ -99,7 +99,12 @@ describe.skipIf(obstacle !== null)(`full disks${obstacle ? ` (skipped: ${obstacl
     lab = await Lab.create({ machines: ['db1', 'db2', 'db3'], diskSize: '2G' });
     const guide = await readFile(join(ROOT, 'docs/guide/production.md'), 'utf8');
     manifest = join(lab.shared, 'shop.yaml');
-    await writeFile(manifest, /```yaml\n([^]*?)```/.exec(guide)![1]!);
+    const text = /```yaml\n([^]*?)```/.exec(guide)![1]!;
+    // The machines have neither Debian 13's PostgreSQL nor a mounted folder for the backups.
+    await writeFile(
+      manifest,
+      text.replace(/^engine: .*/m, 'engine: { version: 18 }').replace('/mnt/backups', lab.shared),
+    );
     const script = join(lab.shared, 'insert.sql');
     await writeFile(script, SCRIPT);
     await upAndJoin({ h1: machineOf('n1'), h2: machineOf('n2'), h3: machineOf('n3') }, manifest);
