@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { readersOf } from './change.ts';
 import { longFiles, QUICK, serverFiles } from './files.ts';
 import { inOrder, rotated, stagesOf } from './order.ts';
 
@@ -30,6 +31,11 @@ test('a test concerns the code beside it, and the code with which it has been ch
 
 test('a change of the docs leaves the rotation as it is', () => {
   expect(after(['docs/guide/router.md'])).toEqual(rotated(FILES, 7));
+});
+
+test('a test counts as changed with the page from which it takes its manifest', () => {
+  expect(readersOf(['docs/guide/production.md'])).toContain('test/full-disks.pg.test.ts');
+  expect(readersOf(['docs/benchmarks.md', 'src/model/api.ts'])).toEqual([]);
 });
 
 test('a change that concerns everything leaves room for the rotation', () => {

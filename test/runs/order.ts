@@ -5,7 +5,7 @@ import { basename, dirname } from 'node:path';
 export interface Change {
   /** The number of commits in the history. */
   commits: number;
-  /** The files that have changed, the latest first. */
+  /** The files that have changed, the latest first, and then the tests that read one of them. */
   files: readonly string[];
   /** The files of each earlier commit. */
   history: readonly (readonly string[])[];
