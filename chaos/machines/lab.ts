@@ -93,7 +93,7 @@ export class Lab {
     for (const [i, name] of names.entries())
       if (!/^(?!switch$|shared$)[a-z][a-z\d-]*$/.test(name) || names.indexOf(name) !== i)
         throw new Error(`"${name}" can't be the name of a machine or client, or is used twice`);
-    await Lab.#sweep();
+    await Lab.sweep();
     const folder = await mkdtemp(join(await realpath(tmpdir()), PREFIX));
     await chmod(folder, 0o755);
     await writeFile(join(folder, 'new.json'), JSON.stringify(plan));
@@ -124,7 +124,7 @@ export class Lab {
   }
 
   /** Destroys the labs whose creator was killed. */
-  static async #sweep(): Promise<void> {
+  static async sweep(): Promise<void> {
     for (const lab of await Lab.all()) {
       if (lab.#plan.keep || isAlive(lab.#plan.creator)) continue;
       // Another process may be doing the same.

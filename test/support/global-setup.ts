@@ -3,7 +3,7 @@ import { rm } from 'node:fs/promises';
 import { installEmbedded } from '../../src/engine/embedded.ts';
 import { EMBEDDED, TEMPLATES } from '../../src/wal/testing/template.ts';
 import { ensureBuilt } from './built.ts';
-import { makeFolder } from './stale.ts';
+import { makeFolder, sweepIfInterrupted } from './stale.ts';
 
 export async function setup(): Promise<() => Promise<void>> {
   await ensureBuilt();
@@ -18,5 +18,9 @@ export async function setup(): Promise<() => Promise<void>> {
   // reach the checkout.
   const embedded = await installEmbedded(folder);
   if (embedded !== null) process.env[EMBEDDED] = embedded;
-  return () => rm(folder, { recursive: true, force: true });
+  const cancelSweep = sweepIfInterrupted();
+  return async () => {
+    await cancelSweep();
+    await rm(folder, { recursive: true, force: true });
+  };
 }

@@ -5,7 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { createImage } from '../../src/volume/image.ts';
+import { ROOT } from './built.ts';
 import { findLeftovers, isNothing } from './leftovers.ts';
+import { runProgram } from './program.ts';
 import { OWNER_FILE, ownerText, PREFIX, sweepStale } from './stale.ts';
 import { whyNoImages } from './volume.ts';
 
@@ -50,6 +52,34 @@ describe.skipIf(why !== null)(
       await sweepStale(parent);
       expect(existsSync(folder)).toBe(false);
       expect(isNothing(await findLeftovers(folder))).toBe(true);
+    });
+
+    const runWithModule = (code: string) =>
+      runProgram(
+        process.execPath,
+        [
+          '--import',
+          'tsx',
+          '-e',
+          `import('./test/support/stale.ts').then(async (stale) => { ${code} })`,
+        ],
+        { cwd: ROOT, env: { ...process.env, TMPDIR: parent } },
+      );
+
+    test('does not wait for the next run if this one is interrupted', async () => {
+      const { stdout, signal } = await runWithModule(`stale.sweepIfInterrupted();
+        process.stdout.write(await stale.makeFolder(), () => process.kill(process.pid, 'SIGKILL'));`);
+      expect([stdout, signal]).toEqual([expect.stringContaining(join(parent, PREFIX)), 'SIGKILL']);
+      await expect.poll(() => existsSync(stdout)).toBe(false);
+    });
+
+    test("does not fail for an ordinary user who finds root's folders", async () => {
+      const folder = await folderOf('dead', DEAD);
+      const { code, stderr } = await runWithModule(
+        'process.setuid(65534); await stale.sweepStale();',
+      );
+      expect(code, stderr).toBe(0);
+      expect(existsSync(folder)).toBe(true);
     });
 
     test('keeps the folder of a running process, and one whose owner is not known yet', async () => {

@@ -1,8 +1,12 @@
 /** Removes the folders of tests that were killed before they could do so themselves. */
-import { chmod, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { chmod, lstat, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { isRoot } from '../../src/system/paths/trust.ts';
 import { identify, isAlive, type ProcessId } from '../../src/system/proc.ts';
+import { ROOT } from './built.ts';
 import { clearLeftovers, endAgents } from './leftovers.ts';
 
 /** The prefix is short, because the path of a Unix socket is limited to 107 bytes. */
@@ -41,7 +45,27 @@ export async function sweepStale(parent: string = tmpdir()): Promise<void> {
   }
 }
 
+/**
+ * Has clusters and labs removed if this process exits before it has called the returned function.
+ * After Ctrl-C, Vitest exits at once, and its workers do so in the middle of their own cleanup.
+ */
+export function sweepIfInterrupted(): () => Promise<void> {
+  const sweeper = [process.execPath, 'scripts/run.mjs', 'test/support/sweeper.ts'];
+  const shell = spawn('sh', ['-c', 'read -r line || exec "$@"', 'sh', ...sweeper], {
+    cwd: ROOT,
+    detached: true,
+    stdio: ['pipe', 'ignore', 'ignore'],
+  });
+  const exited = once(shell, 'exit');
+  return async () => {
+    shell.kill();
+    await exited;
+  };
+}
+
 async function isAbandoned(folder: string): Promise<boolean> {
+  // An ordinary user cannot remove what another one has left.
+  if (!isRoot() && (await lstat(folder).catch(() => null))?.uid !== process.getuid!()) return false;
   const text = await readFile(join(folder, OWNER_FILE), 'utf8').catch(() => null);
   // The file is empty while a test that runs at the same time is writing it.
   if (text === null || text === '') return false;
