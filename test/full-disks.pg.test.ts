@@ -99,11 +99,11 @@ describe.skipIf(obstacle !== null)(`full disks${obstacle ? ` (skipped: ${obstacl
     lab = await Lab.create({ machines: ['db1', 'db2', 'db3'], diskSize: '2G' });
     const guide = await readFile(join(ROOT, 'docs/guide/production.md'), 'utf8');
     manifest = join(lab.shared, 'shop.yaml');
-    const text = /```yaml\n([^]*?)```/.exec(guide)![1]!;
+    const yaml = /```yaml\n([^]*?)```/.exec(guide)![1]!;
     // The machines have neither Debian 13's PostgreSQL nor a mounted folder for the backups.
     await writeFile(
       manifest,
-      text.replace(/^engine: .*/m, 'engine: { version: 18 }').replace('/mnt/backups', lab.shared),
+      yaml.replace(/^engine: .*/m, 'engine: { version: 18 }').replace('/mnt/backups', lab.shared),
     );
     const script = join(lab.shared, 'insert.sql');
     await writeFile(script, SCRIPT);
