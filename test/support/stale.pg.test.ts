@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { chmod, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { chmod, chown, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
@@ -79,6 +79,13 @@ describe.skipIf(why !== null)(
         'process.setuid(65534); await stale.sweepStale();',
       );
       expect(code, stderr).toBe(0);
+      expect(existsSync(folder)).toBe(true);
+    });
+
+    test("keeps another account's folder, even as root", async () => {
+      const folder = await folderOf('foreign', DEAD);
+      await chown(folder, 65534, 65534);
+      await sweepStale(parent);
       expect(existsSync(folder)).toBe(true);
     });
 

@@ -4,7 +4,6 @@ import { once } from 'node:events';
 import { chmod, lstat, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { isRoot } from '../../src/system/paths/trust.ts';
 import { identify, isAlive, type ProcessId } from '../../src/system/proc.ts';
 import { ROOT } from './built.ts';
 import { clearLeftovers, endAgents } from './leftovers.ts';
@@ -64,8 +63,8 @@ export function sweepIfInterrupted(): () => Promise<void> {
 }
 
 async function isAbandoned(folder: string): Promise<boolean> {
-  // An ordinary user cannot remove what another one has left.
-  if (!isRoot() && (await lstat(folder).catch(() => null))?.uid !== process.getuid!()) return false;
+  // Any account can create such a folder, and its pid files decide which processes are killed.
+  if ((await lstat(folder).catch(() => null))?.uid !== process.getuid!()) return false;
   const text = await readFile(join(folder, OWNER_FILE), 'utf8').catch(() => null);
   // The file is empty while a test that runs at the same time is writing it.
   if (text === null || text === '') return false;
