@@ -187,6 +187,10 @@ describe.skipIf(reason !== null)(
     });
 
     test('follow a change of address, and say what is left to do', async () => {
+      // A primary would lose its replicas, and the failover would restart it by itself.
+      await healthy(h1);
+      if ((await groupOn(h1)).primary === 'n2') await must(h1, 'pgorbit switchover n1');
+      await healthy(h1);
       await must(h2, 'ip address add 10.83.0.22/24 dev eth0');
       await dns.answer({ 'db2.lab': '10.83.0.22' });
       const why = async () => (await groupOn(h1)).reason;

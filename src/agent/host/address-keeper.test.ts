@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { bookFile, inOrder, ipsOf, readBook } from '../../system/addresses.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
-import { AddressKeeper } from './address-keeper.ts';
+import { AddressKeeper, type AddressKeeperOptions } from './address-keeper.ts';
 
 async function scene() {
   const folder = await mkdtemp(join(tmpdir(), 'pgorbit-addresses-'));
@@ -21,7 +21,7 @@ async function scene() {
     await Promise.all(lives.map((life) => life.stop()));
     await rm(folder, { recursive: true });
   });
-  const start = async () => {
+  const start = async (more: Partial<AddressKeeperOptions> = {}) => {
     await lives.at(-1)?.stop();
     const life = new Lifecycle((error) => world.events.push(String(error)));
     lives.push(life);
@@ -37,6 +37,7 @@ async function scene() {
         world.lookups += 1;
         return world.answer ?? sleep(Infinity, signal).then(() => []);
       },
+      ...more,
     });
     await keeper.start(life);
     return keeper;
@@ -75,6 +76,26 @@ test("forgets a name only when the cluster's newest state lacks it", async () =>
   world.isCurrent = true;
   keeper.refresh();
   await expect.poll(() => readBook(folder)).toEqual({});
+});
+
+test('does not conclude from a timeout that a member listens on the new address', async () => {
+  const { start } = await scene();
+  const answers = ['no answer', 'connect ECONNREFUSED', 'no answer', null];
+  const reported: unknown[] = [];
+  let misplaced = (): unknown => [];
+  const keeper = await start({
+    own: 'db2',
+    lookUp: async () => ['127.0.0.1'],
+    servers: () => [{ member: 'n2', pid: 7, port: 5433 }],
+    knock: (_host, _port, _timeoutMs, done) => {
+      reported.push(misplaced());
+      done(answers.shift() ?? null);
+      return () => undefined;
+    },
+  });
+  misplaced = () => keeper.report().names?.misplaced;
+  await expect.poll(() => reported).toEqual([[], [], ['n2'], ['n2']]);
+  await expect.poll(misplaced).toEqual([]);
 });
 
 test.each([

@@ -42,6 +42,7 @@ export interface AddressKeeperOptions {
   onChange: () => Promise<void>;
   tell: (event: EventDraft) => void;
   lookUp?: typeof lookUp;
+  knock?: typeof knock;
 }
 
 export class AddressKeeper {
@@ -201,18 +202,22 @@ export class AddressKeeper {
 
   /** A server listens on the addresses that its host had when it started. */
   async #checkServers(): Promise<void> {
-    const [ip] = this.#ipsOf(this.#options.own);
+    const { own, servers, knock: probe = knock } = this.#options;
+    const [ip] = this.#ipsOf(own);
     if (ip === undefined) return;
-    const checks = this.#options.servers().map(async ({ member, pid, port }) => {
+    const checks = servers().map(async ({ member, pid, port }) => {
       const key = `${pid} ${ip}`;
-      const listens =
-        this.#listens.get(key)?.listens === true ||
-        (await new Promise<boolean>((resolve) => {
-          knock(ip, port, CHECK_EVERY_MS, (failure) => resolve(!failure?.includes('ECONNREFUSED')));
-        }));
-      return [key, { member, listens }] as const;
+      const known = this.#listens.get(key);
+      if (known?.listens === true) return [[key, known] as const];
+      const failure = await new Promise<string | null>((resolve) => {
+        probe(ip, port, CHECK_EVERY_MS, resolve);
+      });
+      // A timeout proves nothing: the agent itself may have been held up.
+      const isAnswer = failure === null || failure.includes('ECONNREFUSED');
+      const found = isAnswer ? { member, listens: failure === null } : known;
+      return found === undefined ? [] : [[key, found] as const];
     });
-    this.#listens = new Map(await Promise.all(checks));
+    this.#listens = new Map((await Promise.all(checks)).flat());
   }
 }
 
