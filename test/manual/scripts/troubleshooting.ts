@@ -9,11 +9,15 @@ const MANIFEST = `sed -e 's|bin: /usr.*bin|version: 18|; s|/mnt/backups|'$SHARED
 /** Waits until the status has this text. */
 const showing = (text: string): string => `eventually "pgorbit status | grep -c '${text}'"`;
 
-/** Opens sessions on the primary's own port until it refuses them. */
+/**
+ * Keeps the primary's own port full until the file is removed. One burst is not enough: clients that
+ * are being refused hold connections, too, and leave them free.
+ */
 const FLOOD = `uri="$(pgorbit uri --member n1 --user shop)"
-  for i in $(seq 100); do
-    (sleep 600 | PGAPPNAME=importer psql "$uri") &>/dev/null &
-  done`;
+  connect() { (sleep 600 | PGAPPNAME=importer psql "$uri") &>/dev/null & }
+  for i in $(seq 100); do connect; done
+  touch flood
+  (while sleep 0.5 && [ -e flood ]; do connect; done &)`;
 
 const lose =
   (machine: string, shown: string) =>
@@ -62,7 +66,7 @@ export const sitting: Sitting = {
         { at: 'status --check', before: 'healthy' },
 
         { at: 'pgorbit status', before: `${FLOOD}; ${showing('#too-many-connections')}` },
-        { at: 'top --once', shows: /importer/, lines: 8 },
+        { at: 'top --once', before: 'rm flood', shows: /importer/, lines: 8 },
         {
           at: 'top end',
           values: { ID: "$(awk '/importer/ && !seen++ { print $1 }' $PRINTED)" },
