@@ -465,4 +465,11 @@ describe('the status of a group', () => {
     const scene = new Scene().report('n1', { lsn: '0/300' }).report('n2', { lsn: '0/100' });
     expect(group(statusAt(scene)).members[1]?.lagBytes).toBe(0x200);
   });
+
+  it('does not give a lag of 0 ms to a replica that gets no WAL', () => {
+    const scene = new Scene()
+      .report('n2', { lagMs: 0, streamingFrom: null })
+      .report('n3', { lagMs: 0 });
+    expect(group(statusAt(scene)).members.map(({ lagMs }) => lagMs)).toEqual([0, null, 0]);
+  });
 });

@@ -205,6 +205,8 @@ function memberStatus(
   // After a change of the primary, a report may still complain that the former one is away.
   const unreached = report?.error && unreachedIn(report.error);
   const isPast = unreached != null && unreached !== goal?.upstream.member;
+  // A standby that gets no WAL has replayed all that it has, however far behind it is.
+  const isCutOff = report?.streamingFrom === null && report.lagMs === 0;
   return {
     name: member.name,
     role: isPrimary ? 'primary' : member.role,
@@ -234,7 +236,7 @@ function memberStatus(
               ? (follower?.flush ?? report?.received ?? null)
               : (follower?.replay ?? report?.lsn ?? null),
           ),
-    lagMs: isPrimary ? 0 : (report?.lagMs ?? null),
+    lagMs: isPrimary ? 0 : isCutOff ? null : (report?.lagMs ?? null),
     upstream: followed,
     ...(report?.disk && { diskFreeBytes: report.disk.freeBytes }),
     retainedBytes: isPrimary ? null : (upstream?.retained[slotName(member.name)] ?? null),
