@@ -43,10 +43,12 @@ const FAILURES_AT_ONCE: Reporter = {
   },
 };
 
-const atLeast = (least: number, pattern: RegExp) => (text: string) => {
-  if (pattern.test(text) && Number(text) >= least) return Number(text);
-  throw new InvalidArgumentError(`Give a number, at least ${least}.`);
-};
+const atLeast =
+  (least: number, pattern: RegExp, what = 'a number') =>
+  (text: string) => {
+    if (pattern.test(text) && Number(text) >= least) return Number(text);
+    throw new InvalidArgumentError(`Give ${what}, at least ${least}.`);
+  };
 
 function parseShard(text: string): Options['shard'] {
   const [index = 0, count = 0] = /^(\d+)\/(\d{1,3})$/.exec(text)?.slice(1).map(Number) ?? [];
@@ -110,6 +112,10 @@ async function run(
   return [...left];
 }
 
+/** A shell completes a name to `./test/…` or to an absolute path. */
+const belowRoot = (name: string): string =>
+  name.startsWith('./') || name.startsWith(ROOT) ? relative(ROOT, name) : name;
+
 /** The files of this run, in their order. */
 async function choose(names: string[], options: Options, command: Command): Promise<string[]> {
   const all = longFiles();
@@ -132,7 +138,7 @@ async function choose(names: string[], options: Options, command: Command): Prom
 
 async function main(names: string[], options: Options, command: Command): Promise<void> {
   const deadline = (options.minutes ?? Infinity) * 60_000;
-  const chosen = await choose(names, options, command);
+  const chosen = await choose(names.map(belowRoot), options, command);
   const earlier = readResults(RESULTS);
   const stages = stagesOf(
     chosen.filter((file) => !(options.continue && earlier[file]?.passed)),
@@ -173,7 +179,12 @@ await new Command('npm run test:long --')
   .option('--minutes <n>', 'start no file after this time', atLeast(0, /^\d+(\.\d+)?$/))
   .option('--continue', 'leave out the files that have passed since the last fresh start')
   .option('--since <commit>', 'begin with the files that concern the changes since this commit')
-  .option('--jobs <n>', 'run this many files at once', atLeast(1, /^\d+$/), WITH_SERVERS.maxWorkers)
+  .option(
+    '--jobs <n>',
+    'run this many files at once',
+    atLeast(1, /^\d+$/, 'a whole number'),
+    WITH_SERVERS.maxWorkers,
+  )
   .option('--shard <i/n>', 'run only the I-th of N parts of equal duration', parseShard)
   .option('--record', 'write the durations of the passed files to test/runs/durations.json')
   .option('--list', 'only print the files in their order, with their last durations')

@@ -28,18 +28,34 @@ export function forgetVerdicts(file: string, paths: readonly string[]): void {
   writeResults(file, results);
 }
 
+/** Vitest keeps an unhandled error apart from the result of the file that has caused it. */
+const isCauseOf = ({ moduleId }: TestModule, error: unknown): boolean =>
+  (error as { VITEST_TEST_PATH?: string } | null)?.VITEST_TEST_PATH === moduleId;
+
 /** Adds each result to `file` at once, so that an interrupted run can be continued. */
 export function recording(file: string, counts: (path: string) => boolean): Reporter {
   let isCancelled = false;
+  let unhandled = (): unknown[] => [];
+  const hasPassed = (module: TestModule): boolean =>
+    ['passed', 'skipped'].includes(module.state()) &&
+    !unhandled().some((error) => isCauseOf(module, error));
+  const record = (module: TestModule): void => {
+    // After Ctrl-C, the tests that have not run count as skipped, and their file as passed.
+    if (isCancelled || !counts(pathOf(module))) return;
+    const { collectDuration, duration } = module.diagnostic();
+    const seconds = Math.round((collectDuration + duration) / 1000);
+    const result = { seconds, passed: hasPassed(module) };
+    writeResults(file, { ...readResults(file), [pathOf(module)]: result });
+  };
   return {
-    onInit: (vitest) => void vitest.onCancel(() => void (isCancelled = true)),
-    onTestModuleEnd(module) {
-      // After Ctrl-C, the tests that have not run count as skipped, and their file as passed.
-      if (isCancelled || !counts(pathOf(module))) return;
-      const { collectDuration, duration } = module.diagnostic();
-      const seconds = Math.round((collectDuration + duration) / 1000);
-      const result = { seconds, passed: module.ok() };
-      writeResults(file, { ...readResults(file), [pathOf(module)]: result });
+    onInit(vitest) {
+      vitest.onCancel(() => void (isCancelled = true));
+      unhandled = () => vitest.state.getUnhandledErrors();
+    },
+    onTestModuleEnd: record,
+    // An error can arrive after the end of its file, and a file whose process has died has no end.
+    onTestRunEnd(modules) {
+      for (const module of modules) if (!hasPassed(module)) record(module);
     },
   };
 }
