@@ -135,6 +135,32 @@ describe.each(suiteVersions(18))('a member of PostgreSQL %i', (version) => {
     }
   });
 
+  it("is rewound although the source's restartpoint had full_page_writes off, as after pg_upgrade", async () => {
+    const { old, next } = await makePair(version);
+    const restartWith = async (value: string) => {
+      await old.stop();
+      appendFileSync(join(old.data, 'postgresql.conf'), `full_page_writes = ${value}\n`);
+      await old.start();
+      await old.value('checkpoint');
+    };
+    await restartWith('off');
+    await caughtUp(old, next);
+    await next.value('checkpoint');
+    await restartWith('on');
+    // With many dirty pages, the spread checkpoint after the promotion takes minutes.
+    await old.value(
+      'create table dirty with (fillfactor = 10) as select generate_series(1, 40000)',
+    );
+    await caughtUp(old, next);
+    await promote(next);
+    await old.value('create table diverged as select 1');
+    await old.kill();
+    expect(await next.value('select full_page_writes from pg_control_checkpoint()')).toBe('false');
+    expect(await rewindTo(old, next)).toMatchObject({ how: 'rewound' });
+    await follow(old, next);
+    await expectSame(old, next);
+  });
+
   it("has the new primary's tablespaces after a rewind, whichever side changed, dropped or created them", async () => {
     const { old, next } = await started(version);
     const create = async (on: TestPostgres, name: string): Promise<void> => {

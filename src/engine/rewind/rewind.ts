@@ -13,7 +13,7 @@
  */
 import { join } from 'node:path';
 import { chmod, realpath, stat } from '../../system/paths/fs.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { syncFolder, writeDurably, withFile } from '../../system/durable.ts';
 import { SegmentReader, readHistory, segmentTimeline } from '../../wal/files.ts';
 import { type TimelineHistory, forkPoint, historyFileName, isAncestor } from '../../wal/history.ts';
@@ -243,7 +243,7 @@ async function perform(
 /**
  * Determines where replay has to start, given that the data directory now contains files from both
  * sides. This is the member's checkpoint `own`, or the source's restartpoint if that is older,
- * because the source may not have flushed its later changes. If the member no longer has the WAL
+ * because the source may not have flushed its later changes. If the member has no usable WAL
  * from there, the source performs a checkpoint.
  */
 async function startForBoth(
@@ -256,9 +256,14 @@ async function startForBoth(
   const older = startOf(control.source);
   if (older.redo >= own.redo) return own;
   if (await hasSegment(reader, older.redo)) {
-    // Verify that the WAL is complete from there on.
-    await readTarget(reader, control.target, older, signal);
-    return older;
+    try {
+      // Verify that the WAL is complete from there on.
+      await readTarget(reader, control.target, older, signal);
+      return older;
+    } catch (error) {
+      // The restartpoint may be the checkpoint of pg_upgrade, which has full_page_writes off.
+      if (!hasCode(error, 'unsafe', 'wal-invalid')) throw error;
+    }
   }
   await source.checkpoint();
   const { redo } = (await source.control()).data;
