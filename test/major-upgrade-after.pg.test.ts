@@ -47,7 +47,14 @@ describe.skipIf(suite.skip)(`${suite.name}`, { timeout: 900_000 }, () => {
   async function restored(...args: string[]): Promise<string> {
     await patiently('restore', '--as', 'copy', '--port', `${cluster.firstPort + 30}`, ...args);
     try {
-      return await valueAt(await cluster.uri('--cluster', 'copy'), NOTES);
+      const [copy, source] = [await cluster.uri('--cluster', 'copy'), uris[0]!];
+      const notes = await valueAt(copy, NOTES);
+      // With the same major version, the copy has the build that the source's manifest names.
+      const version = "select current_setting('server_version_num')::int / 10000";
+      const build = "select setting from pg_config where name = 'CONFIGURE'";
+      if (notes.startsWith(await valueAt(source, version)))
+        expect(await valueAt(copy, build)).toBe(await valueAt(source, build));
+      return notes;
     } finally {
       await cluster.must('destroy', '--cluster', 'copy', '--yes');
     }

@@ -13,6 +13,8 @@ import { awaitSourceGone, takePlaceOfSource, type Waiting } from '../../backup/t
 import type { Verdict } from '../../backup/verify.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
 import { engineOfCluster } from '../../engine/builds/chosen.ts';
+import { findEngine } from '../../engine/find.ts';
+import { readApplied } from '../../common/client/admin.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec, SecretsDocument } from '../../model/spec.ts';
 import { writeMarker } from '../../volume/marker.ts';
 import { openVolume } from '../../volume/volume.ts';
@@ -50,8 +52,9 @@ export interface RestoreRequest extends Chosen {
 export async function restoreAs(control: Control, request: RestoreRequest): Promise<Outcome> {
   const { parts, target, cluster } = request;
   const [info, ...datanodes] = parts.map((part) => part.info) as [BackupInfo, ...BackupInfo[]];
+  const bin = await binOfSource(control.home, info);
   const manifest = parseManifest({
-    text: restoredManifest({ ...request, info, datanodes, target: describeTarget(target) }),
+    text: restoredManifest({ ...request, bin, info, datanodes, target: describeTarget(target) }),
     shown: 'the manifest of the restored cluster',
     edited: true,
     source: null,
@@ -62,6 +65,17 @@ export async function restoreAs(control: Control, request: RestoreRequest): Prom
     replacesSource: false,
     continues: () => false,
   });
+}
+
+/**
+ * The `engine.bin` of the backup's cluster on this machine. A restore does not depend on it: that
+ * cluster may be damaged, and the build may be gone or have another major version.
+ */
+async function binOfSource(home: string, { cluster, major }: BackupInfo): Promise<string | null> {
+  const engine = (await readApplied(home, cluster).catch(() => null))?.spec?.engine;
+  if (engine?.bin == null) return null;
+  const found = await findEngine({ ...engine, version: major }, home).catch(() => null);
+  return found === null ? null : engine.bin;
 }
 
 /** What the new cluster is to its source. */

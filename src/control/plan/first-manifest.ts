@@ -75,7 +75,7 @@ export function detachedManifest(detached: Detached): string {
       },
     },
   };
-  return `# Made by \`pgorbit promote ${member.name}\`: it was a ${member.role} of the cluster ${from.cluster}, and is a cluster of its own now.\n# \`pgorbit add replica\` and \`pgorbit add standby\` give it members again.\n${stringify(body)}`;
+  return `# Made by \`pgorbit promote ${member.name}\`: it was a member of the cluster ${from.cluster}, and is a cluster of its own now.\n# \`pgorbit add replica\` and \`pgorbit add standby\` give it members again.\n${stringify(body)}`;
 }
 
 /** Returns the names of the group's settings that a detached member does not keep. */
@@ -89,6 +89,8 @@ export interface Restored {
   info: BackupInfo;
   /** If `info` is the backup of a gtm, the backups of its datanodes. */
   datanodes?: BackupInfo[];
+  /** The folder of PostgreSQL's programs, unless they are to be searched for. */
+  bin?: string | null;
   /** A description of the recovery target. */
   target: string;
   port: number | null;
@@ -102,6 +104,7 @@ export function restoredManifest({
   cluster,
   info,
   datanodes = [],
+  bin = null,
   target,
   port,
 }: Restored): string {
@@ -116,7 +119,7 @@ export function restoredManifest({
 ${datanodes.map((one, i) => restoredGroup(one, `n${i + 2}`, null)).join('')}`;
   return `# Made by \`pgorbit restore\` of ${info.label}, a backup of group ${info.group} in cluster ${info.cluster}, as of ${target.replaceAll(/\s+/g, ' ')}.
 cluster: ${cluster}
-engine: { kind: postgres, version: ${info.major} }
+engine: { kind: postgres, version: ${info.major}${bin === null ? '' : `, bin: ${JSON.stringify(bin)}`} }
 hosts:
   h1: 127.0.0.1
 groups:
