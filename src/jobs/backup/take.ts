@@ -2,7 +2,7 @@
 import type { SystemFolder } from '../../backup/repository.ts';
 import type { Store } from '../../backup/store.ts';
 import { takeBackup, type TakeOptions } from '../../backup/take.ts';
-import { PATIENT, SqlSession } from '../../engine/sql.ts';
+import { isAway, PATIENT, SqlSession } from '../../engine/sql.ts';
 import { PAGE_DAMAGED } from '../../decide/group/damage.ts';
 import { pageDamaged, pageInError, withRelation } from '../../engine/basebackup/damage.ts';
 import type { PageCheck } from '../../model/report.ts';
@@ -126,9 +126,17 @@ export async function takeOf(
  * earlier than an event that has already happened.
  */
 export async function serverNow(sql: SqlSession): Promise<Date> {
-  const [row] = await sql.query<{ ms: string }>(
-    'select ceil(extract(epoch from clock_timestamp()) * 1000)::text as ms',
-  );
+  const [row] = await sql
+    .query<{ ms: string }>('select ceil(extract(epoch from clock_timestamp()) * 1000)::text as ms')
+    .catch((cause: unknown) => {
+      // A server that shuts down ends its sessions, but may still send the rest of a backup.
+      if (cause instanceof PgorbitError || !isAway(cause)) throw cause;
+      throw new PgorbitError(
+        'host-unreachable',
+        `the server has stopped or is out of reach (${toReport(cause).message})`,
+        { cause },
+      );
+    });
   if (row === undefined)
     throw new PgorbitError('postgres-failed', 'the server did not return its current time');
   return new Date(Number(row.ms));
@@ -180,11 +188,15 @@ export function chooseSource(group: GroupStatus, wanted: string | undefined): Me
       { hint: 'name a replica, or the primary' },
     );
   const found = running.find((member) => member.name === name);
-  if (found === undefined)
-    throw new PgorbitError('unsafe', `${name ?? 'a primary'} of group ${group.name} does not run`, {
+  if (found !== undefined) return found;
+  const meanwhile = group.operation === null ? '' : ` (under way: ${group.operation})`;
+  throw new PgorbitError(
+    'unsafe',
+    `${name ?? 'the primary'} of group ${group.name} does not run${meanwhile}`,
+    {
       hint: 'see `pgorbit status`; --source names another member',
-    });
-  return found;
+    },
+  );
 }
 
 /**
