@@ -1,6 +1,6 @@
 /** Pauses and resumes a cluster, and stops and starts its members. Each waits for its effect. */
-import { onlyFollows } from '../../decide/adoption/view.ts';
 import { isUp } from '../../decide/cluster/health.ts';
+import { pauseWarnings } from '../../decide/cluster/maintenance.ts';
 import { chooseMember } from '../../decide/cluster/names.ts';
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
@@ -38,9 +38,7 @@ export function pause(control: Control): Promise<Maintained> {
     });
     for (const host of status.paused?.unconfirmed ?? [])
       progress.warn(`the agent of ${host} does not answer; it learns of the pause when it is back`);
-    for (const { name, primary, operation, reason } of status.groups)
-      if (operation !== null || (primary === null && !onlyFollows(status)))
-        progress.warn(`group ${name} completes what it has begun: ${operation ?? reason}`);
+    for (const warning of pauseWarnings(status)) progress.warn(warning);
     const message = `Cluster ${cluster.name} is paused: there is no failover, restart or repair until \`pgorbit resume\``;
     return { message, status };
   });

@@ -2,11 +2,22 @@
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import { PgorbitError } from '../../system/errors.ts';
+import { onlyFollows } from '../adoption/view.ts';
 import { isMajority } from '../group/quorum.ts';
 
 /** The time of the pause, which each group records for itself; undefined if there is none. */
 export const pausedSince = (records: Iterable<GroupRecord>): string | undefined =>
   [...records].flatMap((record) => record.pausedSince ?? []).sort()[0];
+
+/** Says for each group what becomes of the work that it has begun before the pause. */
+export const pauseWarnings = (status: StatusDocument): string[] =>
+  status.groups.flatMap(({ name, primary, operation, restore, reason }) => {
+    if (restore?.step === 'prepare' && restore.purpose !== 'rehearsal')
+      return `the ${restore.purpose} of group ${name} is still being prepared, and is canceled if the cluster is paused when its data are ready`;
+    return operation !== null || (primary === null && !onlyFollows(status))
+      ? `group ${name} completes what it has begun: ${operation ?? reason}`
+      : [];
+  });
 
 const stoppedIn = (members: readonly MemberStatus[]): string[] =>
   members.filter(({ stoppedSince }) => stoppedSince !== undefined).map(({ name }) => name);

@@ -29,7 +29,7 @@ export function acceptRestore(context: Context, action: RestoreAction, id: strin
       return;
     case 'cancel':
       if (restore?.id === action.id && restore.step === 'prepare')
-        failRestore(context, 'the command was interrupted');
+        failRestore(context, 'the command was interrupted or refused');
       return;
     case 'discard':
       return discard(context);
