@@ -187,19 +187,17 @@ describe.each(onVersion(18))(`backups of PostgreSQL %i`, (version) => {
       '--port',
       String(cluster.firstPort + 32),
     ];
-    const killed = cluster.start(args);
-    const log = join(
-      cluster.home,
-      'latest',
-      'h1',
-      'members',
-      'main',
-      'n1',
-      'log',
-      'postgresql.log',
-    );
-    while (!existsSync(log)) await sleep(5);
-    await killed.stop('SIGKILL');
+    const killRestore = async (name: string) => {
+      const killed = cluster.start(args.with(args.indexOf('latest'), name));
+      const log = join(cluster.home, name, 'h1/members/main/n1/log/postgresql.log');
+      while (!existsSync(log)) await sleep(5);
+      await killed.stop('SIGKILL');
+    };
+    await killRestore('unwanted');
+    expect((await cluster.cli('--cluster', 'unwanted', 'down')).stdout).toContain('half restored');
+    await cluster.must('--cluster', 'unwanted', 'destroy', '--yes');
+
+    await killRestore('latest');
     expect((await cluster.cli('--cluster', 'latest', 'status')).stderr).toContain('half restored');
     expect(await cluster.cli('--cluster', 'latest', 'up')).toMatchObject({
       code: 3,

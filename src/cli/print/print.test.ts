@@ -10,6 +10,7 @@ import { COLOUR, PLAIN, styleFor } from './style.ts';
 import { renderTable } from './table.ts';
 import { renderWelcome } from './welcome.ts';
 import { displayWidth } from '../../system/width.ts';
+import { healthOf, reason } from '../../model/health.ts';
 import { running } from '../../model/operation.ts';
 
 describe('displayWidth', () => {
@@ -121,6 +122,11 @@ const statusText = (members: MemberStatus[], group: Partial<GroupStatus> = {}): 
   renderStatus(statusDocument([groupStatus('main', members, group)]), PLAIN);
 
 describe('renderStatus', () => {
+  it('gives each finding and step a line when no agent leads', () => {
+    const health = healthOf([reason('no-leader', '', { detail: 'none leads; mend the network' })]);
+    expect(statusText([], health)).toContain('\n  none leads;\n    mend the network\n');
+  });
+
   it('names the running operations', () => {
     const operations = [running({ id: 'backup-1', kind: 'backup', by: 'root@db1' })];
     expect(renderStatus(statusDocument([], { operations }), PLAIN)).toContain(

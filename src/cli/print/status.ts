@@ -183,7 +183,10 @@ function renderGroup(group: GroupStatus, style: Style, status: StatusDocument): 
   const lines = [
     `Group ${style.bold(group.name)}: ${state}, storage ${group.storage}, commit ${group.commit}${group.term === 0 ? '' : `, term ${group.term}`}${engine}\n`,
   ];
-  if (group.reason !== '') lines.push(`  ${group.reason}\n`);
+  // Without a leader, the reason is a list of findings and steps, which is too long for one line.
+  const isList = group.reasons?.some(({ code }) => code === 'no-leader') === true;
+  if (group.reason !== '')
+    lines.push(`  ${isList ? group.reason.replaceAll('; ', ';\n    ') : group.reason}\n`);
   for (const { severity, message } of group.reasons ?? [])
     if (severity === 'notice') lines.push(`  ${style.yellow('!')} ${message}\n`);
   if (group.operation !== null) lines.push(`  under way: ${group.operation}\n`);

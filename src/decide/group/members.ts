@@ -47,7 +47,7 @@ export function created(context: Context): boolean {
         level: 'info',
         kind: 'group-created',
         member: member.name,
-        message: `created database system ${report.systemIdentifier} with ${member.name} as its primary`,
+        message: `the group begins with ${member.name} as its primary (database system ${report.systemIdentifier})`,
       });
       return true;
     }
