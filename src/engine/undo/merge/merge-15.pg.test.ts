@@ -1,0 +1,3 @@
+import { describeMerges } from '../testing/merge-suite.ts';
+
+describeMerges(15);
