@@ -137,6 +137,10 @@ async function choose(names: string[], options: Options, command: Command): Prom
 }
 
 async function main(names: string[], options: Options, command: Command): Promise<void> {
+  if (options.record && options.shard !== undefined)
+    command.error(
+      'error: new durations would change which files the other shards get; run all shards first, and then --continue --record',
+    );
   const deadline = (options.minutes ?? Infinity) * 60_000;
   const chosen = await choose(names.map(belowRoot), options, command);
   const earlier = readResults(RESULTS);
@@ -168,7 +172,10 @@ async function main(names: string[], options: Options, command: Command): Promis
   if (options.record) recordDurations(longFiles(), results);
   const failed = chosen.filter((file) => results[file]?.passed === false);
   const passed = chosen.filter((file) => results[file]?.passed).length;
-  if (failed.length > 0) console.log(`Failed (${failed.length}): ${failed.join(', ')}`);
+  if (failed.length > 0) {
+    console.log(`Failed (${failed.length}): ${failed.join(', ')}`);
+    process.exitCode ||= 1;
+  }
   console.log(`Passed in all sittings: ${passed} of ${chosen.length}.`);
   if (passed < chosen.length) console.log('The same command with --continue runs the others.');
 }

@@ -19,7 +19,7 @@ import { promisify } from 'node:util';
 import { Client } from 'pg';
 import { test } from 'vitest';
 import { EVERYTHING } from '../../system/testing/long-tests.ts';
-import { EMBEDDED, fromTemplate } from './template.ts';
+import { EMBEDDED, fromTemplate, TEMPLATES } from './template.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { childrenOf, identify, sendSignal } from '../../system/proc.ts';
 import type { SqlSession } from '../../engine/sql.ts';
@@ -70,9 +70,9 @@ function idOf(flag: '-u' | '-g'): number {
   return Number(execFileSync('id', [flag, 'postgres'], { encoding: 'utf8' }));
 }
 
-/** A folder that the server's user owns. */
+/** A folder that the server's user owns. It lies in that of the run, which is swept after Ctrl-C. */
 export function makeDir(): string {
-  const dir = mkdtempSync(join(tmpdir(), 'pgorbit-wal-'));
+  const dir = mkdtempSync(join(process.env[TEMPLATES] ?? tmpdir(), 'pgorbit-'));
   const { uid, gid } = osUser();
   if (uid !== undefined && gid !== undefined) chownSync(dir, uid, gid);
   chmodSync(dir, 0o755);
