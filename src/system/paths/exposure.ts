@@ -4,9 +4,10 @@ import { blocking, awaiting, type Steps } from './steps.ts';
 import { isGuarded, isRoot, keepsName, onlyRoot, type Access, type Trust } from './trust.ts';
 import { shown, textOf, walking, type Place } from './walk.ts';
 
-/** The names on the way to `path`, as far as root can follow it. */
+/** The names on the way to `path`, as far as they exist. */
 const wayTo = (path: string): Steps<Place[]> =>
   walking(function* (walk) {
+    walk.followsEveryLink = true;
     try {
       yield* walk.to(textOf(path), true, false, true);
     } catch (error) {

@@ -141,6 +141,8 @@ export function* isPlain(path: string, follows: boolean): Steps<boolean> {
 export class Walk {
   /** All names that were passed, in order. */
   readonly way: Place[] = [];
+  /** For a caller that only judges the way, and so has to see all of it. */
+  followsEveryLink = false;
   readonly #opened = new Map<number, string>();
   #links = 0;
 
@@ -233,7 +235,7 @@ export class Walk {
     if (++this.#links > MOST_LINKS) throw systemError('ELOOP', link.real);
     const began = Date.now();
     const target = yield* call('readlink', nameAt(place), 'latin1');
-    const isFixed = keepsName(place.folder.stats, link.stats);
+    const isFixed = this.followsEveryLink || keepsName(place.folder.stats, link.stats);
     if (!isFixed) {
       // A link can only be read by its name. Each rename changes its ctime.
       const again = (yield* this.look(place.folder, place.name)).entry?.stats;
