@@ -35,5 +35,11 @@ between_jobs() {
   echo "$output"
 }
 
+# Repeats the command on standard input until it prints this text, and shows only that output.
+until_printed() {
+  eventually "output=\$($(cat)); echo \"\$output\"; [[ \$output == *'$1'* ]]"
+  cat /run/reader/attempt
+}
+
 # Prints the ID of the newest DROP TABLE.
 last_drop() { pgorbit undo ls 2>/dev/null | awk '/DROP TABLE/ && !seen++ { print $1 }'; }

@@ -222,6 +222,15 @@ describe('the status of a group', () => {
     ).toMatchObject({ state: 'degraded', reason: 'WAL is not archived: no room' });
     // A report from an earlier epoch is ignored.
     expect(shown({ epoch: 0 }).archive).toMatchObject({ host: 'h1', state: 'unknown', lsn: null });
+
+    // After one host has failed, the next one has to succeed first.
+    scene.record!.archive!.attempts = 1;
+    for (const patch of [{ epoch: 0 }, { state: 'stopped' as const }])
+      expect(shown(patch)).toMatchObject({
+        state: 'degraded',
+        reason: 'WAL is not archived: the last host could not use /srv/wal, and h1 is trying now',
+      });
+    expect(shown().state).toBe('healthy');
   });
 
   it('is healthy on a standby site while the group follows the other site', () => {

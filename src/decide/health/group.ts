@@ -245,7 +245,16 @@ function troubles(look: Look, record: GroupRecord): Reason[] {
           : reason('router-closed', host, { name, error: error?.message ?? '' }),
       ),
     shown.archiveFailing(archive),
+    archiveMoving(record, archive),
     begins && voterChange === null ? reason('voters-unchosen') : [],
     shown.backupProblems(backups),
   ].flat();
+}
+
+/** When another host takes over from one that could not archive, it has no error at first. */
+function archiveMoving(record: GroupRecord, archive: GroupStatus['archive']): Reason[] {
+  if (!record.archive?.attempts || archive?.host == null) return [];
+  if (archive.error !== null || archive.state === 'streaming') return [];
+  const error = `the last host could not use ${archive.to}, and ${archive.host} is trying now`;
+  return [reason('archive-failing', '', { error })];
 }

@@ -87,7 +87,9 @@ export const sitting: Sitting = {
             query 'insert into orders values (0)'
             ${showing('#archiving-fails')}`,
           after: 'mv -T $SHARED/away $SHARED/shop',
-          omit: /Router on/,
+          // The hosts take turns, and each has no error of its own at first.
+          into: "until_printed '! archive:'",
+          omit: /^ +(Router on|Backups:)/,
         },
         { at: 'status --check', before: 'healthy' },
         { at: 'backup verify', into: 'between_jobs' },
