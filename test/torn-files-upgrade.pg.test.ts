@@ -26,10 +26,14 @@ describe('after a power cut, a quorum group with a router, an archive and a bran
   useCluster();
 
   beforeAll(async () => {
-    await writer.acknowledgedAfter(0, PATIENT.timeout);
-    await cutPower(TORN.empty);
-    await cluster.up(manifest);
-    await expectCommits();
+    let since = 0;
+    for (const tear of Object.values(TORN)) {
+      await writer.acknowledgedAfter(since, PATIENT.timeout);
+      await cutPower(tear);
+      since = performance.now();
+      await cluster.up(manifest);
+      await expectCommits();
+    }
   });
 
   test('restores in place', async () => {
