@@ -37,11 +37,15 @@ export class FolderStore implements Store {
   }
 
   /**
-   * From now on no folder is created unless the value `key` exists. Otherwise the store would be
-   * created anew in the mount point of a file system that was unmounted meanwhile.
+   * From now on no folder is created or called empty unless the value `key` exists. Otherwise the
+   * mount point of a file system that was unmounted meanwhile would pass for an empty store.
    */
   anchor(key: string): void {
     this.#anchor = key;
+  }
+
+  async #requireAnchor(): Promise<void> {
+    if (this.#anchor !== null && !(await exists(this.path(this.#anchor)))) throw away(this.where);
   }
 
   path(key: string): string {
@@ -81,7 +85,7 @@ export class FolderStore implements Store {
 
   /** Creates the folder `key` and its parent folders, durably. */
   async makeFolder(key: string): Promise<void> {
-    if (this.#anchor !== null && !(await exists(this.path(this.#anchor)))) throw away(this.where);
+    await this.#requireAnchor();
     const made = await mkdir(this.path(key), { recursive: true, mode: FOLDER_MODE });
     if (made === undefined) return;
     for (let folder = this.path(key); folder.length >= made.length; folder = dirname(folder))
@@ -113,8 +117,9 @@ export class FolderStore implements Store {
 
   async *names(folder: string): AsyncIterable<string> {
     const entries = await this.#do(folder, (path) =>
-      opendir(path, { bufferSize: 1024 }).catch(ifMissing([])),
+      opendir(path, { bufferSize: 1024 }).catch(ifMissing(null)),
     );
+    if (entries === null) return await this.#requireAnchor();
     for await (const entry of entries)
       if (entry.isFile() && !entry.name.endsWith(TEMPORARY)) yield entry.name;
   }
@@ -138,6 +143,7 @@ export class FolderStore implements Store {
     const entries = await this.#do(folder, (path) =>
       readdir(path, { withFileTypes: true }).catch(ifMissing([])),
     );
+    if (entries.length === 0) await this.#requireAnchor();
     return entries.flatMap((entry) => (wanted(entry) ? [entry.name] : [])).sort();
   }
 

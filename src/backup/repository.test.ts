@@ -1,4 +1,12 @@
-import { existsSync, mkdirSync, readFileSync, statSync, utimesSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  statSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
@@ -369,4 +377,21 @@ describe('removing backups', () => {
     await (await system.lock('a test')).release();
     expect(await store.folders(system.key('backups'))).toEqual([]);
   });
+});
+
+it('does not list a repository that is away as an empty one', async () => {
+  const path = join(dir, 'repository');
+  const opened = await openRepository(path, { make: true });
+  const listings = () => [
+    opened.folders('.'),
+    opened.folders('system'),
+    opened.list('system'),
+    opened.names('system')[Symbol.asyncIterator]().next(),
+  ];
+  expect(await Promise.all(listings())).toEqual([[], [], [], { done: true }]);
+  renameSync(path, join(dir, 'away'));
+  mkdirSync(path);
+  expect(await Promise.allSettled(listings())).toMatchObject(
+    Array.from({ length: 4 }, () => ({ reason: { code: 'no-such-backup' } })),
+  );
 });
