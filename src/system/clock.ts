@@ -15,3 +15,20 @@ export const CLOCK: Clock = {
     return () => clearTimeout(timer);
   },
 };
+
+const STEP_MS = 1_000;
+
+/**
+ * Like CLOCK.after(), but a suspension of this process counts for a second at most. It is for the
+ * timeout of an answer, which may have arrived meanwhile. It must not be used for a lease.
+ */
+export function afterRunningFor(ms: number, run: () => void): () => void {
+  let cancel: () => void;
+  const wait = (left: number): void => {
+    cancel = CLOCK.after(Math.min(left, STEP_MS), () =>
+      left > STEP_MS ? wait(left - STEP_MS) : run(),
+    );
+  };
+  wait(ms);
+  return () => cancel();
+}

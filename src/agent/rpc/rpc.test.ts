@@ -394,6 +394,14 @@ it('times out, and says that the call may still take effect', async () => {
   });
 });
 
+it('does not blame the agent for the time in which the caller was suspended', async () => {
+  const { port } = await serve({ 'GET /v1/ping': async () => ping });
+  const answer = client(port).call('GET /v1/ping', {}, { timeoutMs: 5_000, connectMs: 5_000 });
+  await new Promise(setImmediate);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5_100);
+  expect(await answer).toEqual(ping);
+});
+
 it('applies the connection timeout to the handshake, but not to a slow answer', async () => {
   const mute = await listenOnLoopback(createTcpServer());
   await expect(client(mute).call('GET /v1/ping', {}, { connectMs: 50 })).rejects.toEqual(

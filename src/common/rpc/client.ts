@@ -8,6 +8,7 @@ import type { ClientRequest, IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
 import { errnoOf, PgorbitError, type ErrorReport } from '../../system/errors.ts';
+import { afterRunningFor } from '../../system/clock.ts';
 import { LastResult } from '../../system/same.ts';
 import { checkAgent, type Identity } from '../identity/ca.ts';
 import { ACTOR_HEADER, BODY_LIMIT, CALLER_HEADER, tooLarge } from './http.ts';
@@ -133,7 +134,7 @@ export class RpcClient {
     const ending = new AbortController();
     const end = (reason: Error): void => ending.abort(reason);
     const forward = (): void => ending.abort(options.signal?.reason);
-    const timer = setTimeout(() => end(this.#timedOut(name, timeoutMs)), timeoutMs);
+    const cancelTimer = afterRunningFor(timeoutMs, () => end(this.#timedOut(name, timeoutMs)));
     options.signal?.addEventListener('abort', forward, { once: true });
     if (options.signal?.aborted) forward();
     this.#calls.add(end);
@@ -144,7 +145,7 @@ export class RpcClient {
       if (ending.signal.aborted) throw ending.signal.reason;
       throw error instanceof PgorbitError ? error : this.#unreachable(error);
     } finally {
-      clearTimeout(timer);
+      cancelTimer();
       options.signal?.removeEventListener('abort', forward);
       this.#calls.delete(end);
     }
@@ -260,11 +261,9 @@ export class RpcClient {
  */
 function giveUpUnlessConnected(outgoing: ClientRequest, socket: Socket, connectMs: number): void {
   if (outgoing.reusedSocket) return;
-  const timer = setTimeout(
-    () => outgoing.destroy(new Error(`no connection within ${connectMs / 1000} s`)),
-    connectMs,
+  const done = afterRunningFor(connectMs, () =>
+    outgoing.destroy(new Error(`no connection within ${connectMs / 1000} s`)),
   );
-  const done = (): void => clearTimeout(timer);
   socket.once('secureConnect', done).once('close', done);
 }
 
