@@ -77,6 +77,18 @@ export async function askOwnAgent(
   }
 }
 
+/** Without a leading agent, each agent still knows the last manifest that it has received. */
+export async function lastKnownDocument(
+  control: Machine,
+  own: readonly AgentConfig[],
+): Promise<Here['document']> {
+  for (const config of own) {
+    const document = (await askOwnAgent(control, config))?.document;
+    if (document != null) return document;
+  }
+  return null;
+}
+
 /**
  * Creates or updates the administrator's files of a cluster, if an agent of this machine runs and
  * can decrypt the authority's key. Otherwise it does nothing.

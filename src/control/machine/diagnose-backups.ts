@@ -1,12 +1,19 @@
 /** The check of `pgorbit doctor` for the repositories that the manifests name, and their keys. */
-import type { ArchiveSettings } from '../../model/spec.ts';
+import type { ArchiveSettings, ClusterSpec } from '../../model/spec.ts';
 import { hasCode, toReport } from '../../system/errors.ts';
 import { repositoryOf } from '../../jobs/repository.ts';
 import { withNamedCluster } from '../../common/client/cluster.ts';
+import { lastKnownDocument, ownAgents } from '../../common/client/joined.ts';
 import type { Control } from '../../common/control.ts';
 import { listAgents, listClusters, readApplied } from '../../common/client/admin.ts';
 import type { Finding } from './finding.ts';
 import { readKey, requireUnexposed } from '../../backup/pack/key.ts';
+
+/** An agent of this machine answers at once, while a call to the cluster waits for a majority. */
+async function specInForce(control: Control, name: string): Promise<ClusterSpec> {
+  const known = await lastKnownDocument(control, await ownAgents(control.home, name));
+  return (known ?? (await withNamedCluster(control, name, (one) => one.document()))).spec;
+}
 
 export async function checkRepositories(control: Control): Promise<Omit<Finding, 'what'>> {
   const archives = new Map<string, ArchiveSettings>();
@@ -15,11 +22,9 @@ export async function checkRepositories(control: Control): Promise<Omit<Finding,
     ...(await listClusters(control.home)),
     ...agents.map((one) => one.cluster),
   ])) {
-    const spec = await withNamedCluster(
-      control,
-      name,
-      async (one) => (await one.document()).spec,
-    ).catch(async () => (await readApplied(control.home, name))?.spec);
+    const spec = await specInForce(control, name).catch(
+      async () => (await readApplied(control.home, name))?.spec,
+    );
     for (const { archive } of Object.values(spec?.groups ?? {}))
       if (archive !== null) archives.set(archive.to, archive);
   }

@@ -4,7 +4,7 @@
  */
 import { readApplied } from '../../common/client/admin.ts';
 import { CONNECT_MS, type Cluster } from '../../common/client/cluster.ts';
-import { askOwnAgent, ownAgents } from '../../common/client/joined.ts';
+import { lastKnownDocument, ownAgents } from '../../common/client/joined.ts';
 import type { Control } from '../../common/control.ts';
 import { redactDocument, redactManifest, withoutTexts } from '../../common/report/redact.ts';
 import type { AgentConfig } from '../../contract/home.ts';
@@ -94,12 +94,9 @@ async function clusterParts(
   };
 }
 
-/** Without a leading agent, each agent still knows the last manifest that it has received. */
 async function lastDocument(control: Control, own: AgentConfig[]): Promise<ClusterDocument> {
-  for (const config of own) {
-    const document = (await askOwnAgent(control, config))?.document;
-    if (document != null) return document;
-  }
+  const document = await lastKnownDocument(control, own);
+  if (document !== null) return document;
   throw new PgorbitError(
     'agent-unreachable',
     'no agent knows it; the one that was last applied on this machine may be older',

@@ -123,7 +123,8 @@ export const sitting: Sitting = {
           // The machine that has joined after `host replace` counts, too.
           shows: /1 of 3 agents answers/,
           after: `pgorbit doctor --report lost.json || test -s lost.json
-            jq -e '.manifest.groups.main.settings.work_mem == "7MB" and all(.checks[]; .mend != "pgorbit upgrade")' lost.json`,
+            jq -e '.manifest.groups.main.settings.work_mem == "7MB" and all(.checks[]; .mend != "pgorbit upgrade")' lost.json
+            jq -e '.checks[] | select(.what == "repositories") | .found | endswith("/shop can be read")' lost.json`,
         },
         {
           at: '--take-over',
