@@ -7,6 +7,7 @@ import { existsSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { StatusDocument } from '../src/model/api.ts';
+import type { Detachment } from '../src/model/report.ts';
 import { runningAgent } from '../src/common/process/pid-file.ts';
 import { isAlive, sendSignal } from '../src/system/proc.ts';
 import { adminDir, agentDir, memberDir } from '../src/system/home.ts';
@@ -47,9 +48,9 @@ describe('a standby whose agent is killed while the standby is being detached', 
   });
   afterAll(() => cluster?.destroy());
 
-  const detached = (): { done: boolean } | null =>
+  const detached = () =>
     existsSync(join(home, 'detached.json'))
-      ? (JSON.parse(readFileSync(join(home, 'detached.json'), 'utf8')) as { done: boolean })
+      ? (JSON.parse(readFileSync(join(home, 'detached.json'), 'utf8')) as Detachment)
       : null;
   const owner = (dir: string): string =>
     (JSON.parse(readFileSync(join(dir, 'pgorbit.json'), 'utf8')) as { cluster: string }).cluster;
@@ -66,7 +67,7 @@ describe('a standby whose agent is killed while the standby is being detached', 
 
   /**
    * Starts to detach s1 as cluster `name`, and kills its agent as soon as `moment` returns true.
-   * With `held`, the checkpointer is suspended, so that the promotion stalls at its checkpoint.
+   * With `held`, the checkpointer stays suspended, so that the promotion stalls at its checkpoint.
    */
   async function killedAt(name: string, moment: () => boolean, held: boolean): Promise<void> {
     await caughtUp();
@@ -77,7 +78,7 @@ describe('a standby whose agent is killed while the standby is being detached', 
         's1',
       ),
     );
-    if (held) sendSignal(checkpointer, 'SIGSTOP');
+    sendSignal(checkpointer, 'SIGSTOP');
     const agent = (await runningAgent(agentDir(cluster.home, 'old', 'h3')))!;
     const promoting = cluster.start([
       'promote',
@@ -98,15 +99,19 @@ describe('a standby whose agent is killed while the standby is being detached', 
       }
     };
     try {
+      await expect.poll(() => detached()?.owner.cluster, { ...WAIT, interval: 1 }).toBe(name);
+      // If the agent answered before it is killed, the command would move the data away.
+      promoting.child.kill('SIGSTOP');
+      if (!held) sendSignal(checkpointer, 'SIGCONT');
       for (const end = performance.now() + 60_000; !seen() && performance.now() < end;)
         await sleep(1);
       expect(seen()).toBe(true);
       await loseAgent(agentDir(cluster.home, 'old', 'h3'));
       while (isAlive(agent)) await sleep(5);
     } finally {
-      if (held) sendSignal(checkpointer, 'SIGCONT');
+      sendSignal(checkpointer, 'SIGCONT');
+      await promoting.stop('SIGKILL');
     }
-    await promoting.stop('SIGKILL');
   }
 
   /**
