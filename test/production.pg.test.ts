@@ -204,5 +204,24 @@ describe.skipIf(reason !== null)(
       const address = `psql "$(pgorbit uri --member n2)" -Atc 'select inet_server_addr()'`;
       expect(await must(h3, address)).toBe('10.83.0.22');
     });
+
+    test("follow a change of the primary's address", async () => {
+      await must(h1, 'pgorbit switchover n2');
+      await healthy(h1);
+      await must(h2, 'ip address add 10.83.0.23/24 dev eth0');
+      await dns.answer({ 'db2.lab': '10.83.0.23' });
+      await must(h2, 'ip route replace 10.83.0.0/24 dev eth0 src 10.83.0.23');
+      const address = `psql "$(pgorbit uri --member n2)" -Atc 'select inet_server_addr()'`;
+      const followAdvice = async () => {
+        // A failover may come first, which refuses the restart and makes it unnecessary.
+        if ((await groupOn(h1)).reason.includes('run `pgorbit restart n2`'))
+          await h1.cli('restart', 'n2');
+        return must(h3, address);
+      };
+      await expect.poll(followAdvice, SOON).toBe('10.83.0.23');
+      await healthy(h1);
+      const write = `psql "$(pgorbit uri)" -qAtc 'insert into t values (2)' -c 'select sum(i) from t'`;
+      expect(await must(h3, write)).toBe('3');
+    });
   },
 );
