@@ -88,6 +88,23 @@ it('does not start a replica whose data were declared outdated during the start'
   expect(startPostgres).not.toHaveBeenCalled();
 });
 
+it('reports former settings as soon as the server has been started with them', async () => {
+  await createData(place);
+  const postmaster = { id: { pid: process.pid }, exited: new Promise(() => undefined) };
+  const machine = {
+    ...MACHINE,
+    startPostgres: async () => postmaster,
+    openCgroup: async () => null,
+  } as unknown as Machine;
+  const member = new Member(place, { ...environment, machine }, ordersFor('n2', GOAL.follow));
+  vi.spyOn(member.data, 'syncReservations').mockResolvedValue();
+  vi.spyOn(member.configurator, 'write').mockResolvedValue('');
+  await startServer(member, 'standby', { settings: { max_connections: '30' }, why: 'no memory' });
+  expect(member.observer.problems.present).toMatchObject([{ code: 'former-settings' }]);
+  member.observer.problems.forget();
+  expect(member.observer.problems.present).toEqual([]);
+});
+
 /** n1 was the primary of term 1 on timeline 1. n2 and n3 were the candidates of the terms 2 and 3. */
 function takeOverFrom(patch: object, leftWal: () => Promise<unknown>): Promise<void> {
   const defaults = { name: 'n1', term: 1, standbySignal: false, ownTerm: 1, timeline: 1 };

@@ -1,10 +1,11 @@
 /** Keeps the problems of a running member, with the time at which each was first found. */
+import type { RefusedSettings } from '../../contract/member-files.ts';
 import { settingsIn } from '../../engine/config.ts';
 import type { MemberProblem } from '../../model/report.ts';
 import type { Clock } from '../../system/clock.ts';
 import { NewClients, type Connect } from './new-clients.ts';
 import type { Observation } from './observe.ts';
-import { compareProblems, findProblems, type Looked } from './problems.ts';
+import { compareProblems, findProblems, formerValues, type Looked } from './problems.ts';
 import { slotProblems } from './user-slots.ts';
 
 const NO_SETTINGS: ReadonlyMap<string, string> = new Map();
@@ -12,6 +13,8 @@ const NO_SETTINGS: ReadonlyMap<string, string> = new Map();
 export class ProblemList {
   readonly #newClients: NewClients;
   #present: MemberProblem[] = [];
+  /** What the start of the server has shown. It is reported until the first look(). */
+  #initial: MemberProblem[] | null = null;
 
   /** @param changed is called when the server begins or ceases to refuse new clients */
   constructor(connect: Connect, clock: Clock, changed: () => void) {
@@ -19,7 +22,7 @@ export class ProblemList {
   }
 
   get present(): MemberProblem[] {
-    return this.#present;
+    return this.#initial ?? this.#present;
   }
 
   /** Called when a new server process has been started or adopted. */
@@ -27,8 +30,17 @@ export class ProblemList {
     this.#newClients.started();
   }
 
+  /**
+   * A report can call the server ready before the first look(), and a restart counts as successful
+   * if that report lacks this problem.
+   */
+  startedWithFormerSettings(member: string, refused: RefusedSettings): void {
+    this.#initial = [{ ...formerValues(member, refused), since: new Date().toISOString() }];
+  }
+
   /** Clears the list. Called when no server is running. */
   forget(): void {
+    this.#initial = null;
     this.#present = [];
   }
 
@@ -40,6 +52,7 @@ export class ProblemList {
     looked: Omit<Looked, 'refusal' | 'wanted'> & { observation: Observation },
     written: string | null,
   ): ReturnType<typeof compareProblems>['events'] {
+    this.#initial = null;
     const { member, quorum, observation, inForce, refused, limits } = looked;
     const found = findProblems({
       member,

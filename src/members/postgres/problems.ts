@@ -94,7 +94,7 @@ export function findProblems(looked: Looked): Finding[] {
   return [...found, ...inForce.sessionSettings.flatMap((one) => ofSessions(one, looked))];
 }
 
-function formerValues(member: string, { settings, why }: RefusedSettings): Finding {
+export function formerValues(member: string, { settings, why }: RefusedSettings): Finding {
   const values = Object.entries(settings).map(
     ([name, value]) => `${name} = ${shownSetting(name, value) || "''"}`,
   );

@@ -129,6 +129,8 @@ export async function startServer(
     throw error;
   }
   server.noteStart(postmaster, orders.record.port, logFrom);
+  if (refused !== undefined)
+    member.observer.problems.startedWithFormerSettings(place.member, refused);
   await machine.transferLock(
     place.dir,
     me,
