@@ -104,6 +104,22 @@ it('works by keyboard', async () => {
   await expect.poll(shown).toBe('overview');
 });
 
+it('takes a key that comes before the event of a closed dialog', async () => {
+  const field = page.getByRole('combobox', { name: 'Go to or do' });
+  await page.keyboard.press('/');
+  await field.fill('former');
+  await page.evaluate(`new Promise((resolve) => {
+    const dialog = document.querySelector('dialog');
+    dialog.addEventListener('close', () => resolve());
+    dialog.close();
+    dialog.querySelector('input').dispatchEvent(new KeyboardEvent('keydown', { key: '/', bubbles: true }));
+  })`);
+  expect(await field.count()).toBe(1);
+  expect(await field.inputValue()).toBe('');
+  await page.keyboard.press('Escape');
+  await page.locator('dialog').waitFor({ state: 'detached' });
+});
+
 it.each([
   { language: 'en', theme: 'light', size: DESK },
   { language: 'zh', theme: 'dark', size: DESK },

@@ -11,7 +11,13 @@ import { actionName } from '../views/actions/names.ts';
 import { t } from './texts.ts';
 import { listed } from './views.ts';
 
-export const isFinding = signal(false);
+/** Identifies the open dialog, or is null. */
+const opened = signal<symbol | null>(null);
+
+/** Makes a new dialog each time, because the last one may be closed and still await its `close` event. */
+export function openFinder(): void {
+  opened.value = Symbol();
+}
 
 interface Entry {
   name: string;
@@ -57,7 +63,15 @@ function actions(severalGroups: boolean): Entry[] {
   }));
 }
 
-export function Finder(): JSX.Element {
+export function Finder(): JSX.Element | null {
+  const id = opened.value;
+  const onClose = (): void => {
+    if (opened.value === id) opened.value = null;
+  };
+  return id && <FinderDialog key={id} onClose={onClose} />;
+}
+
+function FinderDialog({ onClose }: { onClose: () => void }): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   const [query, setQuery] = useState('');
   // By name, because the list follows the cluster while it is open.
@@ -91,7 +105,7 @@ export function Finder(): JSX.Element {
       ref={dialog}
       class="finder"
       aria-label={t().find}
-      onClose={() => (isFinding.value = false)}
+      onClose={onClose}
       onClick={({ target }) => target === dialog.current && dialog.current?.close()}
     >
       <input

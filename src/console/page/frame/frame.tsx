@@ -8,7 +8,7 @@ import { HealthSentence, OtherHosts } from '../health/sentence.tsx';
 import { go, link, route } from '../route.ts';
 import { contact, group, health, isOld, live, session } from '../state.ts';
 import { language } from '../texts.ts';
-import { Finder, isFinding } from './finder.tsx';
+import { Finder, openFinder } from './finder.tsx';
 import './frame.css';
 import { Settings, Sidebar, Tabs, TopBar } from './navigation.tsx';
 import { t } from './texts.ts';
@@ -36,7 +36,7 @@ export function Frame(): JSX.Element {
       </footer>
       <Tabs />
       <Announcer />
-      {isFinding.value && <Finder />}
+      <Finder />
     </div>
   );
 }
@@ -53,11 +53,14 @@ function windowTitle(): string {
 
 function onKeyDown(event: KeyboardEvent): void {
   const { key, ctrlKey, metaKey, altKey, target } = event;
-  const isTyping = target instanceof Element && target.closest('input, select, textarea') !== null;
+  // A field of a dialog that has just closed can keep the focus until the next frame.
+  const isTyping =
+    target instanceof Element &&
+    target.closest(':is(input, select, textarea):not(dialog *)') !== null;
   if (ctrlKey || metaKey || altKey || isTyping || document.querySelector('dialog[open]')) return;
   const view = /^[1-9]$/.test(key) ? listed.value[Number(key) - 1] : undefined;
   if (view !== undefined) go(link(view.id));
-  else if (key === '/') isFinding.value = true;
+  else if (key === '/') openFinder();
   else return;
   event.preventDefault();
 }

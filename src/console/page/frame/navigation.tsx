@@ -12,7 +12,7 @@ import { chooseLanguage, chooseTheme, theme } from '../preferences.ts';
 import { groupLink, link, route } from '../route.ts';
 import * as state from '../state.ts';
 import { language } from '../texts.ts';
-import { isFinding } from './finder.tsx';
+import { openFinder } from './finder.tsx';
 import { t } from './texts.ts';
 import { listed } from './views.ts';
 import type { OfMember, OfGroup } from '../views/view.ts';
@@ -113,7 +113,7 @@ function FinderButton(): JSX.Element {
       class="finder-button"
       aria-haspopup="dialog"
       aria-keyshortcuts="/"
-      onClick={() => (isFinding.value = true)}
+      onClick={openFinder}
     >
       {t().find}
       <kbd aria-hidden="true">/</kbd>
