@@ -42,6 +42,16 @@ test.each([
   ['postgresql://ann:canary@db/shop password=canary', 'postgresql://ann:***@db/shop password=***'],
   ['app.stripe of group main: a; canary → b', 'app.stripe of group main: (not shown)'],
   ["ALTER SYSTEM had set app.stripe to 'canary'", 'ALTER SYSTEM had set app.stripe to (not shown)'],
+  [
+    'n1: app.jwt is canary (line 4 of postgresql.auto.conf), and not canary',
+    'n1: app.jwt is (not shown)',
+  ],
+  ['app.clé is canary select 1 (line 4 of my.conf), and must not be: no', 'app.clé is (not shown)'],
+  [
+    'invalid value for parameter "app.jwt": "canary"',
+    'invalid value for parameter "app.jwt": (not shown)',
+  ],
+  ['db1.lab is not reachable', 'db1.lab is not reachable'],
   ['work_mem of group main: 4MB → 8MB', 'work_mem of group main: 4MB → 8MB'],
   ['https://canary answers', 'https://****** answers'],
 ])('the message %j becomes %j', (text, kept) => {
