@@ -139,6 +139,15 @@ groups:
           description: "`pgorbit status` says how to correct it."
           runbook_url: "file:///usr/share/doc/pgorbit/docs/troubleshooting.md#first-steps"
 
+      - alert: PgorbitSlotAtRisk
+        expr: pgorbit_member_problem{code="slot-at-risk"} == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "A replication slot on {{ $labels.member }} of {{ $labels.cluster }}/{{ $labels.group }} is about to be lost"
+          description: "`pgorbit status` names the slot. Let its consumer catch up, or drop it."
+          runbook_url: "file:///usr/share/doc/pgorbit/docs/troubleshooting.md#a-consumer-is-stuck"
+
       - alert: PgorbitReplicationLag
         expr: pgorbit_member_lag_seconds > 60 or pgorbit_member_lag_bytes > 1024 ^ 3
         for: 5m

@@ -82,6 +82,17 @@ const CASES: Record<string, Case> = {
       reports.n2.problems.push({ code: 'x', level: 'warning', message: '', hint: '', since: '' }),
     fires: 'MemberProblem GroupDegraded',
   },
+  'a slot that is not lost yet': {
+    fault: ({ reports }) =>
+      reports.n1.problems.push({
+        code: 'slot-at-risk',
+        level: 'info',
+        message: '',
+        hint: '',
+        since: '',
+      }),
+    fires: 'SlotAtRisk',
+  },
   'lag in time': { fault: ({ reports }) => (reports.n2.lagMs = 90_000), fires: 'ReplicationLag' },
   'lag in time and bytes': {
     fault: ({ reports: { n1, n2 } }) => {
