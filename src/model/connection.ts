@@ -1,6 +1,9 @@
 /** What a client needs to connect, and the forms in which drivers take it. Pure. */
 import { shellWord } from '../system/shell-word.ts';
 
+/** The virtual database in which a router answers about itself. */
+export const ADMIN_DATABASE = 'pgorbit';
+
 /** The parameters of libpq that pgorbit uses, each with its variable and its name in JDBC. */
 const PARAMETERS: Readonly<
   Record<string, { variable: string; jdbc: string; values?: Record<string, string> }>

@@ -14,7 +14,8 @@ import {
 import { ClientError, type ServerConnection } from '../wire/server.ts';
 import { COLUMNS, type Table } from './admin-tables.ts';
 
-export const ADMIN_DATABASE = 'pgorbit';
+export { ADMIN_DATABASE } from '../model/connection.ts';
+
 /** The application_name with which the agent logs in to a router. */
 export const AGENT_APPLICATION = 'pgorbit agent';
 /** The name under which the agent logs in only to see whether that works. It gets no session. */

@@ -93,6 +93,7 @@ describe('uri', () => {
     expect(uri({})).toBe(`${login}db3:6432/my%20db`);
     expect(uri({ here: ['h4'] })).toBe(`${login}db4:6432/my%20db`);
     expect(uri({ here: ['h2'] })).toBe(`${login}db3:6432/my%20db`);
+    expect(uri({ here: ['h2'], database: 'pgorbit' })).toBe(`${login}db2:6432/pgorbit`);
     expect(uri({ here: ['h4'], allHosts: true })).toBe(
       `${login}db4:6432,db3:6432,db2:6432,db1:6432/my%20db?connect_timeout=5`,
     );

@@ -7,7 +7,7 @@
  */
 import { readersAmong } from '../../decide/cluster/readers.ts';
 import type { GroupStatus, RouterStatus } from '../../model/api.ts';
-import { asUri, type Connection } from '../../model/connection.ts';
+import { ADMIN_DATABASE, asUri, type Connection } from '../../model/connection.ts';
 import type { DatabaseSpec } from '../../model/declared.ts';
 import type { RouterEndpoint } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -93,7 +93,10 @@ export function endpointConnection(
   { members, routers = [] }: Reachable,
   options: UriOptions,
 ): Connection {
-  const routed = byPreference(routers, options.here).flatMap(({ address, ports }) => {
+  // A router that refuses clients still answers about itself, and no other can do that for it.
+  const candidates =
+    options.database === ADMIN_DATABASE ? routers.map((one) => ({ ...one, error: null })) : routers;
+  const routed = byPreference(candidates, options.here).flatMap(({ address, ports }) => {
     const port = ports[endpoint];
     return port === null ? [] : [{ address, port }];
   });
