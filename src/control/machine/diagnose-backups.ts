@@ -8,6 +8,22 @@ import type { Control } from '../../common/control.ts';
 import { listAgents, listClusters, readApplied } from '../../common/client/admin.ts';
 import type { Finding } from './finding.ts';
 import { readKey, requireUnexposed } from '../../backup/pack/key.ts';
+import { isS3 } from '../../backup/s3/settings.ts';
+import { formatBytes } from '../../common/units.ts';
+import { statfs } from '../../system/paths/fs.ts';
+
+/** Warns if less than a tenth of the repository's disk is free, and less than 10 GB. Pure. */
+export function spaceWarning(
+  folder: string,
+  { bavail, blocks, bsize }: { bavail: number; blocks: number; bsize: number },
+): Omit<Finding, 'what'> | null {
+  if (bavail >= blocks / 10 || bavail * bsize >= 10 * 1024 ** 3) return null;
+  return {
+    state: 'warn',
+    found: `${folder} has only ${formatBytes(bavail * bsize)} free`,
+    mend: 'enlarge its disk, or remove old backups with `pgorbit backup rm --keep N`',
+  };
+}
 
 /** An agent of this machine answers at once, while a call to the cluster waits for a majority. */
 async function specInForce(control: Control, name: string): Promise<ClusterSpec> {
@@ -30,10 +46,12 @@ export async function checkRepositories(control: Control): Promise<Omit<Finding,
   }
   // The agents do not get the key from the environment either.
   const plain = { ...control, env: { ...control.env, PGORBIT_BACKUP_KEY_FILE: undefined } };
+  let lowSpace: Omit<Finding, 'what'> | null = null;
   for (const { to, packing } of archives.values()) {
     try {
       await repositoryOf(plain, to, { keyFile: packing?.keyFile ?? undefined });
       if (packing?.keyFile) requireUnexposed(await readKey(packing.keyFile));
+      if (!isS3(to)) lowSpace ??= spaceWarning(to, await statfs(to));
     } catch (error) {
       const { message, hint } = toReport(error);
       // Another host may be the only one that is meant to reach the repository.
@@ -46,6 +64,7 @@ export async function checkRepositories(control: Control): Promise<Omit<Finding,
         : { state: hasCode(error, 'backup-key') ? 'fail' : 'warn', found: message, mend: hint };
     }
   }
+  if (lowSpace !== null) return lowSpace;
   const names = [...archives.keys()].join(', ');
   return { state: 'ok', found: names === '' ? 'no cluster here has one' : `${names} can be read` };
 }
