@@ -17,7 +17,8 @@ const MOST_SEGMENTS = 4;
 const MOST_SILENT = 16;
 
 /**
- * The chain with the end of its last whole record, in place of the end of that record's segment.
+ * The chain with the end of its last whole record, in place of the end of that record's segment. If a
+ * gap begins with an incomplete segment, its records count, because a restore replays them.
  * @param seen results that are shared between the backups of one listing
  */
 export async function withExactEnd(
@@ -27,7 +28,9 @@ export async function withExactEnd(
   seen: Map<string, Lsn | null> = new Map(),
 ): Promise<Chain> {
   const ends: Lsn[] = [parseLsn(info.stopLsn)];
-  const last = chain.segments.filter(({ start }) => start < chain.end).slice(-MOST_SEGMENTS);
+  const endsInPartial = chain.segments.some(({ start, partial }) => partial && start === chain.end);
+  const limit = chain.end + BigInt(endsInPartial ? info.segmentSize : 0);
+  const last = chain.segments.filter(({ start }) => start < limit).slice(-MOST_SEGMENTS);
   for (const segment of last.toReversed()) {
     // A replica's backup ends within a segment, of which the archive may have more.
     for (const archived of new Set([true, segment.archived])) {
@@ -45,7 +48,7 @@ export async function withExactEnd(
     if (ends.length > 1) break;
   }
   const end = ends.reduce((a, b) => (a > b ? a : b));
-  return end < chain.end ? { ...chain, end } : chain;
+  return end < limit ? { ...chain, end } : chain;
 }
 
 /**

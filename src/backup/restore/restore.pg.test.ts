@@ -3,7 +3,7 @@ import { existsSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSyn
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { sleep } from '../../system/lifecycle.ts';
-import { parseLsn } from '../../system/lsn.ts';
+import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import { TestPostgres, suiteVersions } from '../../wal/testing/postgres.ts';
 import { type ArchiveEvent, slotOf } from '../archive/archiver.ts';
 import { readComplete } from '../archive/complete.ts';
@@ -179,6 +179,29 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     // Only replay can find out that this time is after the damage.
     expect(await errorOf(restored(moments.at(-4)!.target))).toEqual(
       errorWith('target-unreachable', broken),
+    );
+  });
+
+  it('restores to a position in the incomplete segment before a gap', async () => {
+    const { target, rows } = moments[1]!;
+    const { segments } = (await verifyStored(system, info.label)).chain!;
+    const { name, start } = segments.findLast((one) => one.start < parseLsn(target))!;
+    const file = system.path('wal', name);
+    const whole = readFileSync(file);
+    undo.push(
+      () => writeFileSync(file, whole),
+      () => rmSync(`${file}.partial`),
+    );
+    writeFileSync(`${file}.partial`, whole.subarray(0, Number(parseLsn(target) - start)));
+    rmSync(file);
+
+    expect(await restored(target)).toMatchObject({ rows });
+    await expect(restored('latest')).rejects.toMatchObject({
+      code: 'backup-damaged',
+      hint: expect.stringContaining(`--at ${target}`),
+    });
+    expect(await errorOf(restored(formatLsn(parseLsn(target) + 8n)))).toEqual(
+      errorWith('target-unreachable', name),
     );
   });
 

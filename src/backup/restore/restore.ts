@@ -108,6 +108,8 @@ function damagedBefore({ problems, chain }: Verdict, target: Target): StoredProb
   if (target.kind === 'latest') return problems;
   const position = positionOf(target) ?? 0n;
   const starts = new Map(chain?.segments.map(({ name, start }) => [name, start]));
+  // The chain's end already says how much of an incomplete segment can be replayed.
+  for (const name of chain?.missing ?? []) starts.delete(name);
   return problems.filter(({ path }) => {
     const start = starts.get(basename(path));
     return start !== undefined && start < position;
