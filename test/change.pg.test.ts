@@ -111,6 +111,10 @@ test('`up` keeps a change from the API unless it is given the outdated file', as
     'the id once belongs to another change',
   );
   expect((await cluster.cli('up', file, '--dry-run')).stderr).toContain('undoes those changes');
+  const outdated = await readFile(file, 'utf8');
+  await writeFile(file, `${outdated}# edited\n`);
+  expect((await cluster.cli('up', file, '--dry-run')).stderr).toContain('undoes those changes');
+  await writeFile(file, outdated);
   await cluster.must('up');
   expect(await askMember(cluster, 'show work_mem')).toBe('7MB');
   const text = await readFile(file, 'utf8');

@@ -102,6 +102,15 @@ export async function applyManifest(
       control.progress.warn(
         `the cluster was changed after ${manifest.shown} had been applied; this undoes those changes, whereas \`pgorbit up\` without a file name keeps them`,
       );
+    const isEditOfOutdated =
+      document !== null &&
+      manifest.copy !== true &&
+      present.applied?.source === manifest.source &&
+      ![manifest.text, document.manifest].map(sha256).includes(present.applied.sha256);
+    if (isEditOfOutdated && !mayCancel && plan.changes.length > 0)
+      control.progress.warn(
+        `the cluster was changed after ${manifest.shown} had been applied; this undoes those changes, unless you have also made them in the file`,
+      );
     return { plan, request };
   };
   control.progress.step('check');
