@@ -139,7 +139,7 @@ for (const scene of EVERYTHING ? [SCENES.btrfs, SCENES.xfs] : [SCENES.btrfs]) {
         test('kill -9 of agents: PostgreSQL continues, `up` restarts them, and a failover works afterwards', async () => {
           const { home, name } = cluster();
           const pids = await cluster().pids();
-          const { agents } = await cluster().status();
+          const { agents, groups } = await cluster().status();
           const leader = agents.find((agent) => agent.state === 'leader')?.host ?? '';
           const other = agents.find((agent) => agent.state === 'follower')?.host ?? '';
           await underWriter(
@@ -155,6 +155,11 @@ for (const scene of EVERYTHING ? [SCENES.btrfs, SCENES.xfs] : [SCENES.btrfs]) {
           expect(down.code).toBe(0);
           expect(down.stdout).toMatch(/degraded|none leads/);
           expect(down.stdout).toContain('pgorbit up');
+          const left = groups[0]!.members.find(({ host }) => host !== leader && host !== other)!;
+          expect(await cluster().must('logs', left.name)).toMatchObject({
+            member: left.name,
+            text: expect.stringContaining('LOG:'),
+          });
           await cluster().must('up');
           expect(await cluster().pids(), 'adopted, not restarted').toEqual(pids);
           for (const host of [leader, other])

@@ -8,6 +8,8 @@ import type { GroupStatus } from '../../model/api.ts';
 import { escapeControls } from '../terminal.ts';
 import { parseCount } from '../quantities.ts';
 import { withClusterToRead } from '../../control/observe/host-view.ts';
+import { readStatus } from '../../control/observe/status.ts';
+import type { Control } from '../../common/control.ts';
 
 interface Options {
   group?: string;
@@ -37,7 +39,7 @@ export const define: Define = (command) => {
     if (options.follow === true) context.out.refuseFollowingAsJson();
     const lines = String(parseCount(options.lines ?? '50', '--lines', 0, 1_000_000));
     await withClusterToRead(context, async (cluster) => {
-      const { groups: all } = await cluster.status();
+      const all = await readGroups(context, cluster, member);
       const groups = options.group === undefined ? all : [groupAmong(all, options.group)];
       const wanted = member ?? primaryAmong(groups);
       const { whose, read } = logOf(cluster, groups, wanted, context.signal);
@@ -56,6 +58,22 @@ export const define: Define = (command) => {
     });
   });
 };
+
+/** The host of a named member is known without a leading agent. The primary and the routers are not. */
+async function readGroups(
+  control: Control,
+  cluster: Cluster,
+  wanted: string | undefined,
+): Promise<GroupStatus[]> {
+  if (wanted !== undefined) {
+    const { groups } = await readStatus(control, cluster);
+    const names = groups.flatMap((group) =>
+      group.members.flatMap(({ name }) => [name, `${group.name}/${name}`]),
+    );
+    if (names.includes(wanted)) return groups;
+  }
+  return (await cluster.status()).groups;
+}
 
 function primaryAmong(groups: readonly GroupStatus[]): string {
   const { name, primary, members } = chooseClientGroup(groups, undefined);
