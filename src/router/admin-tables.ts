@@ -87,7 +87,7 @@ export function tablesOf({ read, settings, version }: Shown): Record<string, () 
         const count = (...states: string[]): number => countOf(rows, ...states);
         const waited = rows.reduce((most, row) => Math.max(most, Number(row['wait_us'] ?? 0)), 0);
         const { database, user } = rows[0]!;
-        const clients = [count('active', 'idle'), count('waiting')];
+        const clients = [count('active', 'idle'), count('waiting', 'login')];
         const wait = [Math.floor(waited / 1e6), waited % 1e6];
         return rowOf('POOLS', [
           database!,

@@ -101,6 +101,8 @@ export class Listener {
       socket: Socket;
     }
   >();
+  /** The logins that wait for their first server, each with performance.now() at its beginning. */
+  readonly #opening = new Map<ClientLogin, number>();
   readonly #totals = new Map<string, Totals>();
   /** All client sockets, including those that have no session. */
   readonly #sockets = new Set<Socket>();
@@ -132,6 +134,16 @@ export class Listener {
       wait_us: Math.round(session.meter.waited),
       port,
       connect_time: new Date(performance.timeOrigin + since).toISOString(),
+    }));
+  }
+
+  /** For the command SHOW POOLS. These clients have no process ID yet. */
+  waitingLogins(): Table {
+    return [...this.#opening].map(([{ user, database }, since]) => ({
+      user,
+      database,
+      state: 'login',
+      wait_us: Math.round((performance.now() - since) * 1000),
     }));
   }
 
@@ -224,7 +236,8 @@ export class Listener {
     if ('replication' in login.startup) return this.#replicate(client, login);
     if (login.startup['application_name'] === CHECK_APPLICATION && facts.monitors)
       return this.#check(client, login);
-    const accepted = await sessions.open(login);
+    this.#opening.set(login, performance.now());
+    const accepted = await sessions.open(login).finally(() => this.#opening.delete(login));
     login.hasBegun = true;
     let session: ClientSession | null = null;
     const terminate = (): void => session?.terminate();

@@ -180,11 +180,14 @@ export class Router {
     if (table === 'ENDPOINTS') return listeners.map((listener) => listener.count());
     if (table === 'PROCESSES') return this.#processes(listeners);
     if (table === 'LINKS')
-      return servers.backends.map(({ database, login, user }) => ({
-        database,
-        user: login,
-        state: user === null ? 'free' : 'used',
-      }));
+      return [
+        ...listeners.flatMap((listener) => listener.waitingLogins()),
+        ...servers.backends.map(({ database, login, user }) => ({
+          database,
+          user: login,
+          state: user === null ? 'free' : 'used',
+        })),
+      ];
     const clients = listeners.flatMap((listener) => listener.clients());
     if (table === 'CLIENTS') return clients;
     const others = listeners.reduce((sum, listener) => sum + listener.others, 0);

@@ -86,6 +86,17 @@ test('pg_cancel_backend() accepts the process ID that the router gave a client, 
   expect(await asleep).toBe('57014');
 });
 
+test('a login that waits for a server counts among the waiting clients', async () => {
+  await administer('pause');
+  const client = connect();
+  await expect
+    .poll(() => administer('show pools'))
+    .toMatchObject([{ cl_waiting: '1', maxwait: expect.stringMatching(/^[1-9]/) }]);
+  await administer('resume');
+  await client;
+  expect(await administer('show pools')).toMatchObject([{ cl_waiting: '0', maxwait: '0' }]);
+});
+
 test('PAUSE applies to all workers, including those that start later', async () => {
   const [one, two] = [await connect(), await connect()];
   await administer('pause');
