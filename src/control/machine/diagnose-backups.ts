@@ -10,17 +10,19 @@ import type { Finding } from './finding.ts';
 import { readKey, requireUnexposed } from '../../backup/pack/key.ts';
 import { isS3 } from '../../backup/s3/settings.ts';
 import { formatBytes } from '../../common/units.ts';
+import { isLow } from '../../members/disk-problems.ts';
 import { statfs } from '../../system/paths/fs.ts';
 
-/** Warns if less than a tenth of the repository's disk is free, and less than 10 GB. Pure. */
+/** Warns about a repository's disk by the rule of the problem `disk-low`. Pure. */
 export function spaceWarning(
   folder: string,
   { bavail, blocks, bsize }: { bavail: number; blocks: number; bsize: number },
 ): Omit<Finding, 'what'> | null {
-  if (bavail >= blocks / 10 || bavail * bsize >= 10 * 1024 ** 3) return null;
+  const freeBytes = bavail * bsize;
+  if (!isLow({ freeBytes, totalBytes: blocks * bsize }, null, false)) return null;
   return {
     state: 'warn',
-    found: `${folder} has only ${formatBytes(bavail * bsize)} free`,
+    found: `${folder} has only ${formatBytes(freeBytes)} free`,
     mend: 'enlarge its disk, or remove old backups with `pgorbit backup rm --keep N`',
   };
 }
