@@ -56,6 +56,30 @@ describe.each(suiteVersions(15))('under PostgreSQL %i', (version) => {
     }
   });
 
+  it('a logger whose next WAL is gone does not move its new slot back', async () => {
+    const { server, one } = await pair(version);
+    await server.value('alter system reset synchronous_standby_names');
+    await server.value('alter system set wal_keep_size = 0');
+    await server.value('select pg_reload_conf()');
+    await one.client.promise(2);
+    for (let n = 0; n < 3; n++) {
+      await server.value('select pg_switch_wal()');
+      await server.value('checkpoint');
+    }
+    const create = "select lsn from pg_create_physical_replication_slot('kept', true)";
+    const error = async () => (await one.client.status()).upstream?.error?.message;
+    await server.value(create);
+    await one.client.follow({ ...upstream(server, 2), slot: 'kept' });
+    await expect.poll(error).toContain('has already removed');
+    // Each attempt of the logger holds the slot for a moment.
+    await expect.poll(() => server.value("select 1, pg_drop_replication_slot('kept')")).toBe('1');
+    await expect.poll(error).toContain('does not exist');
+    const created = await server.value(create);
+    await expect.poll(error).toContain('has already removed');
+    await sleep(2_000);
+    expect(await server.value('select restart_lsn from pg_replication_slots')).toBe(created);
+  });
+
   it('a standby that streams from the logger follows a timeline switch', async () => {
     const { server, one } = await pair(version);
     await server.value(`alter system reset synchronous_standby_names`);

@@ -56,7 +56,10 @@ export class Receiver {
   #client: ReplicationClient | null = null;
   #state: ReceiverState = 'connecting';
   #error: PgorbitError | null = null;
-  /** Whether the upstream lacked the next WAL. It says so only after a stream has begun. */
+  /**
+   * Whether the upstream lacked the next WAL, and has sent none since. It says so only after a
+   * stream has begun.
+   */
   #wasGone = false;
   #present: WalStream | null = null;
   #done: Promise<void> = Promise.resolve();
@@ -130,10 +133,10 @@ export class Receiver {
       return;
     }
     this.#state = hasCode(error, 'host-unreachable') ? 'connecting' : 'failed';
-    this.#wasGone = isMissingFile(error) && this.#store.flushed !== null;
-    if (this.#wasGone) {
+    if (isMissingFile(error) && this.#store.flushed !== null) {
+      this.#wasGone = true;
       const { host, port } = this.upstream;
-      this.#error = walGone(`${host}:${port}`, `the WAL at ${formatLsn(this.#store.flushed!)}`);
+      this.#error = walGone(`${host}:${port}`, `the WAL at ${formatLsn(this.#store.flushed)}`);
       return;
     }
     const text = `${dir}: ${toReport(error).message}`;
@@ -286,7 +289,8 @@ export class Receiver {
             this.cut();
             return null;
           }
-          return acknowledge ? store.flushed! : 0n;
+          // A position in removed WAL would move the slot back, so that it is lost again.
+          return acknowledge && !this.#wasGone ? store.flushed! : 0n;
         },
         end: () => {
           flushDue = false;
