@@ -131,7 +131,7 @@ function requireKey(where: string, fingerprint: string | undefined, key: Key | n
 
 export const noBackupsIn = (where: string): PgorbitError =>
   new PgorbitError('no-such-backup', `${where} holds no backups`, {
-    hint: '`pgorbit backup --repo REPOSITORY` takes the first',
+    hint: 'if it had some, check its name, and that its disk is mounted; otherwise `pgorbit backup --repo REPOSITORY` takes the first',
   });
 
 /** The part of a repository that belongs to one database system. */
