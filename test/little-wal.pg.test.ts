@@ -71,6 +71,7 @@ describe.each(onVersion(18))('a quorum group that keeps 48 MB of WAL, PostgreSQL
   test('so is a logger', () => isRepaired('n3'));
 
   test('backups and standbys get all WAL that is written during their copy', async () => {
+    const before = await messagesOf('slot-invalidated');
     const to = join(cluster.folder, 'backups');
     await duringCopy('n1', 'backup', '--to', to, '--rate', '1MB');
     expect(await cluster.must('backup', 'verify', '--from', to)).toMatchObject({ sound: true });
@@ -79,8 +80,6 @@ describe.each(onVersion(18))('a quorum group that keeps 48 MB of WAL, PostgreSQL
     await expect
       .poll(() => askMember(cluster, 'select count(*) from t', 's1'), SOON)
       .toBe(await ask('select count(*) from t'));
-    // Repetitions of the events about n2 and n3 may be written late.
-    for (const message of await messagesOf('slot-invalidated'))
-      expect(message).toMatch(/the slot pgorbit_n[23],/);
+    expect(await messagesOf('slot-invalidated')).toEqual(before);
   });
 });
