@@ -34,6 +34,9 @@ describe.skipIf(suite.skip)(`${suite.name}`, () => {
     const waits = async () => (await cluster.member('n2')).state;
     await expect.poll(waits, { timeout: 120_000 }).toBe('attaching');
     await cluster.must('upgrade', '--rollback', '--accept-loss');
+    // The first command is usually still waiting for the members.
+    const { code, stdout, stderr } = await upgrading.ended;
+    expect(code === 0, stderr).toBe(stdout.includes('now runs PostgreSQL 18'));
     expect(await cluster.primary()).toMatchObject({ name: 'n2' });
     await cluster.must('up');
     await expectWhole(cluster, 15, dump);

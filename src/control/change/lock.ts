@@ -12,13 +12,14 @@ import { clusterDir } from '../../system/home.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { lockFolder } from '../../system/process-lock.ts';
 import { isLeaderless, withNamedCluster } from '../../common/client/cluster.ts';
-import type { Control } from '../../common/control.ts';
+import type { Control, Deadline } from '../../common/control.ts';
 import { names, writeError } from '../../common/client/files.ts';
 import { makePassable } from '../../system/files.ts';
 import { useReserve } from '../../system/reserve.ts';
 
 const FILE = 'up.lock';
 const RENEW_MS = LOCK_EXPIRY_MS / 3;
+const POLL_MS = 200;
 
 /** Calls `work` while holding both locks. Throws `locked`. */
 export function withClusterLock<T>(
@@ -95,6 +96,31 @@ export async function withLock<T>(
     // creates the folder again.
     if (made !== undefined) await removeEmpty(dir, dirname(made));
     await lock.release();
+  }
+}
+
+/**
+ * Like `withLock()`, but waits for the lock. It is for the last step of a command that has changed
+ * the cluster already, where `locked` would wrongly say that the command was refused.
+ */
+export async function withLockWhenFree(
+  { home, progress }: Control,
+  cluster: string,
+  command: string,
+  deadline: Deadline,
+  work: () => Promise<void>,
+): Promise<void> {
+  for (let isFirst = true; ; isFirst = false) {
+    try {
+      return await withLock(home, cluster, command, work);
+    } catch (error) {
+      if (!hasCode(error, 'locked')) throw error;
+      if (isFirst) progress.step(`wait, because ${error.message}`);
+      await deadline.rest(POLL_MS, () => ({
+        message: `the cluster is changed, but not the files on this machine: ${error.message}`,
+        hint: 'run this command again when the other one has ended',
+      }));
+    }
   }
 }
 

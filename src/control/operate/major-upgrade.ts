@@ -24,7 +24,7 @@ import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
 import { same } from '../../system/same.ts';
 import { checkBuilds } from '../builds/check.ts';
 import { record } from '../change/apply.ts';
-import { withLock } from '../change/lock.ts';
+import { withLockWhenFree } from '../change/lock.ts';
 import { type Cluster, withCluster } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import { readApplied } from '../../common/client/admin.ts';
@@ -138,8 +138,22 @@ function eachGroup(
     const status = changes ? await awaitRest(run, hasUpgraded) : await cluster.status();
     control.progress.done();
     control.progress.background = undefined;
+    if (changes) requireNoRollback({ groups, status });
     return { groups, status };
   });
+}
+
+/** Another command can roll an upgrade back while this one waits for the members. */
+function requireNoRollback({ groups, status }: MajorOutcome): void {
+  for (const { group, from = '' } of groups) {
+    const { major, results } = groupAmong(status.groups, group);
+    if (major === Number.parseInt(from, 10) && results.some(({ kind }) => kind === 'rollback'))
+      throw new PgorbitError(
+        'operation-failed',
+        `group ${group} runs PostgreSQL ${major} again, because another command has rolled the upgrade back`,
+        { hint: '`pgorbit events` shows what happened; run this command again to upgrade' },
+      );
+  }
 }
 
 /** Waits while the group switches its data for another purpose. */
@@ -317,7 +331,7 @@ async function awaitRest(
   );
   for (const { upgrade } of status.groups)
     for (const left of upgrade?.left ?? []) progress.warn(left);
-  await withLock(home, cluster.name, 'upgrade', async () => {
+  await withLockWhenFree(control, cluster.name, 'upgrade', deadline, async () => {
     const applied = await readApplied(home, cluster.name);
     const { manifest: text, spec } = await cluster.document();
     if (applied === null || same(applied.spec?.engine, spec.engine)) return;
