@@ -24,6 +24,7 @@ import { sleep } from '../../src/system/lifecycle.ts';
 import { EVENTS_AT_ONCE, type OrbitEvent } from '../../src/system/event.ts';
 import { mergeEvents } from '../../src/control/observe/events.ts';
 import { BIN, ensureBuilt } from './built.ts';
+import { ChosenPorts } from './chosen-ports.ts';
 import { cleanUpWith } from './cleanup.ts';
 import { clearLeftovers, findLeftovers, type Leftovers } from './leftovers.ts';
 import {
@@ -79,6 +80,7 @@ export class TestCluster {
   readonly #clients = new Map<string, RpcClient>();
   /** The process IDs of the members that the test has killed since the cluster was last healthy. */
   readonly #killed = new Set<number | null>();
+  readonly #chosenPorts = new ChosenPorts();
   #name = 'test';
 
   /**
@@ -130,6 +132,7 @@ export class TestCluster {
       ...env,
     };
     this.#undo = cleanUpWith(async () => {
+      this.#chosenPorts.close();
       for (const client of this.#clients.values()) client.close();
       await clearLeftovers(folder, volumes);
       for (const { cluster, host } of await listAgents(this.home).catch(() => []))
@@ -147,16 +150,17 @@ export class TestCluster {
   /** Runs `pgorbit …`. Never throws. */
   async cli(...args: string[]): Promise<CliResult> {
     if (args[0] === 'down') await this.#reserveChosenPorts();
-    return withJson(await this.start(args).ended);
+    const result = withJson(await this.start(args).ended);
+    await this.#reserveChosenPorts();
+    return result;
   }
 
-  /** Keeps other tests from taking the ports that pgorbit has chosen, while the cluster is down. */
   async #reserveChosenPorts(): Promise<void> {
     // Some tests damage the home on purpose.
     for (const name of await listClusters(this.home).catch(() => [])) {
       const spec = (await readApplied(this.home, name).catch(() => null))?.spec;
-      for (const port of spec ? usedPorts(spec, '127.0.0.1') : [])
-        await reservePort('127.0.0.1', port);
+      const ports = spec ? usedPorts(spec, '127.0.0.1') : [];
+      await this.#chosenPorts.keep(ports.filter((port) => port < this.firstPort));
     }
   }
 

@@ -121,7 +121,7 @@ export function useCluster(): void {
     manifest = quorumManifest({
       ...(!upgrades.skip && { version: 15, bin: OLD_BIN }),
       firstPort,
-      archive: `{ to: ${join(folder, 'backups')} }\n    router: { rw: ${firstPort + 35} }`,
+      archive: `{ to: ${join(folder, 'backups')} }\n    router: { rw: ${firstPort + 35}, ro: ${firstPort + 34}, split: ${firstPort + 33} }`,
       settings: { shared_buffers: '16MB' },
     });
     await cluster.up(manifest);
