@@ -32,7 +32,9 @@ describe.skipIf(suite.skip)(`${suite.name}`, () => {
     await expectWhole(cluster, 15, dump);
     const upgrading = cluster.start(UPGRADE);
     onTestFinished(() => void upgrading.stop());
-    const step = async () => (await cluster.group()).restore?.step;
+    // If the command has ended too early, the failure shows its output.
+    const step = () =>
+      Promise.race([upgrading.ended, cluster.group().then(({ restore }) => restore?.step)]);
     // s3 misses the end of the old WAL. The server of s2 replays it, but outlives its agent.
     await expect.poll(step, { timeout: 200_000 }).toBe('prepare');
     await askMember(cluster, 'select pg_wal_replay_pause()', 's3');

@@ -30,6 +30,7 @@ import { type Control, Deadline } from '../../common/control.ts';
 import { readApplied } from '../../common/client/admin.ts';
 import { bySocket, fetchLogins } from '../../common/client/access.ts';
 import { awaitReclones } from '../observe/reclones.ts';
+import { awaitReconnects } from '../observe/reconnects.ts';
 import { waitFor } from '../observe/wait.ts';
 import { awaitedAfterSwitch, followSwitch } from './switch-data.ts';
 import { COPY_TIMEOUT_MS } from '../observe/follow.ts';
@@ -79,8 +80,9 @@ export function upgradeMajor(control: Control, options: MajorOptions): Promise<M
     const group = await settled(run, name, isWanted);
     if (group.restore === undefined || !isWanted(group.restore)) {
       if (group.major === major) return null;
-      refuseUnready(group, major);
-      await check(run, group, engine, options);
+      const current = await awaitReconnects(control, run.cluster, run.deadline, group);
+      refuseUnready(current, major);
+      await check(run, current, engine, options);
       await recloned();
     }
     const { result } = await carryOut(run, group, action, isWanted, (prepared) =>

@@ -11,6 +11,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { withCluster } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import { runOperation } from './operate.ts';
+import { awaitReconnects } from '../observe/reconnects.ts';
 import { waitFor } from '../observe/wait.ts';
 import { requireRelease } from '../../contract/release.ts';
 
@@ -52,7 +53,7 @@ export function upgrade(
     for (const one of meant) {
       const old = outdated(one);
       if (old.length === 0) continue;
-      refuseUnhealthy(one);
+      refuseUnhealthy(await awaitReconnects(control, cluster, deadline, one));
       progress.step(`upgrade group ${one.name}: ${old.map(({ name }) => name).join(', ')}`);
       await runOperation(
         control,
