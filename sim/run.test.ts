@@ -29,6 +29,13 @@ describe('simulated groups', () => {
     },
   );
 
+  it.each([1289, 1843, 2564])(
+    'kill a primary whose disk hangs before its successor opens: %i',
+    async (seed) => {
+      expect((await runSeed({ seed })).violation).toBeNull();
+    },
+  );
+
   it.each(['late-news', 'lowered-timeout', 'unattended-primary'])(
     'keep to one writer after: %s',
     async (fault) => {

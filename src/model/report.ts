@@ -218,6 +218,8 @@ export const memberReport = object({
   check: orUndefined(pageCheck),
   /** Present while the server is a primary and hangs. */
   stall: optional(stall),
+  /** Present if the last server hung and has been sent SIGKILL. Its processes may still exist. */
+  killed: flag,
   /** Present while the goal has the member watch the primary, and that hangs. */
   upstreamStall: optional(stall),
   /** Present while the member prepares a restore in place. */

@@ -54,8 +54,6 @@ const ASYNC_WAIT_MS = 1_000;
  * predecessor (a member that may have accepted writes).
  */
 const WRITERS_WAIT_MS = 2_000;
-/** How long the agent of a primary whose disk hangs gets to kill it. */
-const KILL_MS = 300;
 /** After this many failed promotions, the other members do without a predecessor's WAL. */
 const ATTEMPTS_WITH_WRITERS = 3;
 /** The pause before the next election. It doubles with each failed promotion, up to the limit. */
@@ -200,16 +198,19 @@ const namesOf = (set: PromisedMember[]): string[] => set.map(({ member }) => mem
 /**
  * Whether a predecessor can no longer acknowledge commits: in this term it has promised or its agent
  * has reported it as stopped, or its lease has expired without having been renewed. If its agent
- * reports, but can't stop it, the promises of the other voters have to do.
+ * reports, but its processes do not exit, the promises of the other voters have to do. They do not
+ * keep it from answering reads, so it must also have been killed, or have outlived its last lease.
  */
 function cannotAcknowledge(context: Context, writer: Predecessor): boolean {
   const report = context.report(writer.member);
   const { promotion, term, voters } = context.record;
   const hangs = promotion?.hung === true && writer.member === promotion.primary;
-  const patience = hangs ? KILL_MS : stallTimeoutOf(context.spec);
+  const over = leaseOverMs(context.spec, context.record);
+  const timeout = hangs ? over : Math.max(over, stallTimeoutOf(context.spec));
+  const isKilled = hangs && report?.killed === true;
   const waited = context.heldFor(`pause:${term}`, true);
   const isFenced = arePromisesAFence(context) && voters.includes(writer.member);
-  if (report !== null && isFenced && waited >= patience) return true;
+  if (report !== null && isFenced && (isKilled || waited >= timeout)) return true;
   // This includes a member that has lost its data: it can't accept writes either.
   if (report?.promised?.term === context.record.term) return true;
   if (report !== null && report.goalTerm === context.record.term && report.incarnation > 0)
@@ -217,7 +218,6 @@ function cannotAcknowledge(context: Context, writer: Predecessor): boolean {
   // With `without_majority: run` the predecessor keeps running, but can't commit: it would need
   // acknowledgements from voters that have promised the new term.
   if (context.record.voters.length > 0 && context.spec.withoutMajority === 'run') return true;
-  const over = leaseOverMs(context.spec, context.record);
   return context.silence(writer.member) >= over && context.input.leaderFor >= over;
 }
 

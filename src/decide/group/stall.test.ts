@@ -17,6 +17,13 @@ function quorum(): Scene {
 const hang = (scene: Scene, cause: Stall['cause'], forMs = 15_000) =>
   scene.report('n1', { stall: { cause, forMs } }).decide();
 
+function promised(scene: Scene, cause: Stall['cause']): Scene {
+  hang(scene, cause);
+  for (const name of ['n2', 'n3'])
+    scene.report(name, { goalTerm: 2, promised: { term: 2, timeline: 1, lsn: '0/100' } });
+  return scene;
+}
+
 function cutOff(scene: Scene, othersConnect = true): Scene {
   const reaches = { n1: false, n2: othersConnect, n3: othersConnect };
   for (const name of ['n2', 'n3'])
@@ -76,13 +83,19 @@ describe('a primary that hangs', () => {
     });
   });
 
-  it('does not hold up the election if it cannot be killed', () => {
-    const scene = quorum();
-    hang(scene, 'disk');
-    for (const name of ['n2', 'n3'])
-      scene.report(name, { goalTerm: 2, promised: { term: 2, timeline: 1, lsn: '0/100' } });
+  it('does not hold up the election once it is killed, even if it does not exit', () => {
+    const scene = promised(quorum(), 'disk');
     expect(scene.decide().promotion?.phase).toBe('promise');
-    expect(scene.decide(300).promotion?.phase).toBe('promote');
+    expect(scene.report('n1', { killed: true }).decide().promotion?.phase).toBe('promote');
+  });
+
+  it.each(['disk', 'postmaster'] as const)('is otherwise given its whole lease: %s', (cause) => {
+    const scene = quorum();
+    Object.assign(scene.spec, { electionTimeoutMs: 10_000, stallTimeoutMs: 3_000 });
+    scene.decide();
+    promised(scene, cause).decide();
+    expect(scene.decide(9_400).promotion?.phase).toBe('promise');
+    expect(scene.decide(100).promotion?.phase).toBe('promote');
   });
 
   it('makes the leadership leave its host before the failover', () => {

@@ -1,5 +1,11 @@
 import { expect, it } from 'vitest';
-import { fateOf, SUSPENDED_AT_MOST_MS, type Suspense } from './may-write.ts';
+import {
+  fateOf,
+  refuseUnleased,
+  SUSPENDED_AT_MOST_MS,
+  type Suspense,
+  type Writer,
+} from './may-write.ts';
 
 const grant = (term: number, writes = true) => ({
   group: 'main',
@@ -28,4 +34,17 @@ it('ends a suspended primary that is being replaced, or has waited for long', ()
   for (const goal of ['promise', 'follow', 'restore', 'remove'] as const)
     expect(fate({ goal, grant: grant(5) })).toBe('end');
   expect(fate({ forMs: SUSPENDED_AT_MOST_MS })).toBe('end');
+});
+
+it('starts no primary on the rest of its lease once a later term is known', () => {
+  const start = (newest: ReturnType<typeof grant>) => () => {
+    const member = {
+      place: { member: 'n1', storage: 'local' },
+      orders: { term: 5, goal: { kind: 'primary' }, spec: {} },
+      environment: { superseded: () => false, lease: { leftIn: () => 1_000, grant: () => newest } },
+    } as unknown as Writer;
+    refuseUnleased(member, 'primary', member.orders.goal);
+  };
+  expect(start(grant(5))).not.toThrow();
+  expect(start(grant(6, false))).toThrow('n1 does not accept writes');
 });

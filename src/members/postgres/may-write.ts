@@ -67,6 +67,15 @@ export function mayKeepWriting(member: Writer): boolean {
   );
 }
 
+/**
+ * Whether the leading agent has named a later term, in which this member is not the primary. An
+ * agent whose disk hangs gets no new orders, but it does get this answer.
+ */
+export function isDeposed({ environment, orders }: Writer): boolean {
+  const grant = environment.lease.grant();
+  return grant !== null && grant.term > orders.term && !grant.writes;
+}
+
 /** Whether the server accepts writes, or can begin to do so without its agent. */
 export function writes({ server, observation, orders, folder, doing }: Writer): boolean {
   if (server.postmaster === null || server.stopping) return false;
@@ -126,7 +135,7 @@ export function refuseUnleased(member: Writer, as: 'primary' | 'standby', goal: 
     as === 'standby' ||
     goal.kind === 'create' ||
     member.orders.leaves === true ||
-    mayWrite(member)
+    (mayWrite(member) && !isDeposed(member))
   )
     return;
   const why = member.environment.superseded() ? SUPERSEDED : NO_LEASE;

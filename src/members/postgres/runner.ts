@@ -148,6 +148,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     const { meter, inspector } = member.observer;
     if (report.ready) report.activity = meter.activity(member.now(), inspector.longWaits);
     if (stall !== null) report.stall = stall;
+    if (this.#watch.hasKilled) report.killed = true;
     if (upstreamStall !== null) report.upstreamStall = upstreamStall;
     report.disk = this.disk.report;
     if (member.orders.derived !== undefined) report.derivedSettings = member.orders.derived;

@@ -7,7 +7,7 @@ import type { MemberProblem } from '../../model/report.ts';
 import { STALL_PROBLEMS, stallKindOf, type Stall } from '../../model/stall.ts';
 import { inStep } from '../../system/lifecycle.ts';
 import type { PostgresClient } from './client.ts';
-import { mayKeepWriting } from './may-write.ts';
+import { isDeposed, mayKeepWriting } from './may-write.ts';
 import type { Member } from './member.ts';
 import type { Observation } from './observe.ts';
 import { compareProblems } from './problems.ts';
@@ -26,12 +26,12 @@ interface Watched {
   postmaster: Postmaster;
   judge: StallJudge;
   calledAfter: number | null;
-  killed: boolean;
 }
 
 export class StallWatch {
   readonly #member: Member;
   #watched: Watched | null = null;
+  #killed: Postmaster | null = null;
   #problems: MemberProblem[] = [];
   #cancel: (() => void) | null = null;
   /** The loop's last observation, and when it was new. */
@@ -50,6 +50,12 @@ export class StallWatch {
     return watched?.postmaster === this.#member.server.postmaster ? watched.judge.stall : null;
   }
 
+  /** Whether the member's last server was killed here. */
+  get hasKilled(): boolean {
+    const { postmaster } = this.#member.server;
+    return this.#killed !== null && (postmaster === null || postmaster === this.#killed);
+  }
+
   /** Adds the stall to the member's other problems, in place of a less exact one with its code. */
   addTo(problems: MemberProblem[]): MemberProblem[] {
     const [own] = this.#problems;
@@ -64,6 +70,7 @@ export class StallWatch {
     const { postmaster } = server;
     const { clock, activityOf, blockedChildOf } = environment.machine;
     suspension.look();
+    if (!this.hasKilled) this.#killed = null;
     if (this.#watched !== null && (this.#watched.postmaster !== postmaster || suspension.isOn))
       this.stop();
     if (postmaster === null || suspension.isOn) return;
@@ -72,7 +79,6 @@ export class StallWatch {
         postmaster,
         judge: new StallJudge(),
         calledAfter: null,
-        killed: false,
       };
     const watched = this.#watched;
     if (watched === null) return;
@@ -148,14 +154,15 @@ export class StallWatch {
   #killIfReplaced(watched: Watched): void {
     const member = this.#member;
     const { orders, environment } = member;
-    if (watched.killed || watched.judge.stall === null || orders.leaves === true) return;
+    if (this.hasKilled || watched.judge.stall === null || orders.leaves === true) return;
     const isReplaced =
       orders.goal.kind === 'promise' ||
       orders.goal.kind === 'follow' ||
+      isDeposed(member) ||
       environment.replaced?.(orders.term) === true;
     if (!isReplaced && mayKeepWriting(member)) return;
-    watched.killed = true;
     environment.machine.killPostgres(watched.postmaster);
+    this.#killed = watched.postmaster;
     member.tell({
       level: 'warning',
       kind: 'primary-stopped',
