@@ -82,7 +82,11 @@ groups:
     const open = async (): Promise<string[]> =>
       (
         await ask(
-          "select application_name from pg_stat_activity where application_name ~ '^client' and xact_start is not null",
+          // A login and the router's queries during it are transactions under the client's name, too.
+          `select application_name from pg_stat_activity
+           where application_name ~ '^client' and xact_start is not null
+             and query ~ case when application_name ~ 'idle' then '^begin$'
+                              else 'pg_sleep|wait_for_cut|generate_series' end`,
         )
       )
         .split('\n')
@@ -96,7 +100,8 @@ groups:
     await heal();
     await expect.poll(events, { interval: 2_000 }).toMatch(/h3 is unreachable[^]*h3 is back/);
     await sleep(6_000);
-    expect(await open()).toEqual(all);
+    const { stdout: routerLog } = await lab.machine('h3').cli('logs', 'router@h3');
+    expect(await open(), routerLog).toEqual(all);
 
     await lab.machine('h3').powerCut();
     await ask('insert into cut default values');
