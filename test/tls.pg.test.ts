@@ -6,6 +6,7 @@ import { createServer } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { Client } from 'pg';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { sleep } from '../src/system/lifecycle.ts';
 import { identify } from '../src/system/proc.ts';
 import { int32, message } from '../src/wire/buffer.ts';
 import { sslRequest } from '../src/wire/frontend.ts';
@@ -85,6 +86,50 @@ describe.skipIf(address === undefined).each(onVersion(18))(
     });
   },
 );
+
+longTest('a new authority waits for a slow router, but not for one that hangs', async () => {
+  const cluster = await TestCluster.open();
+  const connect = async (ca: string, port: number): Promise<void> => {
+    const { password } = targetsOf(await cluster.uri())[0]!;
+    const client = new Client({ host: '127.0.0.1', port, user: 'postgres', password, ssl: { ca } });
+    await client.connect().finally(() => client.end());
+  };
+  const trusted = async (): Promise<string> => (await cluster.cli('ca')).stdout;
+  const rotate = () => cluster.start(['rotate', 'certificates', '--ca']).ended;
+  try {
+    const { firstPort } = cluster;
+    const rw = firstPort + 30;
+    const manifest = quorumManifest({ version: 18, firstPort });
+    await cluster.up(manifest.replace('commit: quorum', `$&\n    router: { rw: ${rw} }`));
+    const pid = (await cluster.status()).groups[0]!.routers[0]!.pid!;
+    const ports = [rw, (await cluster.member('n1')).port, (await cluster.member('n2')).port];
+    const first = await trusted();
+
+    process.kill(pid, 'SIGSTOP');
+    const slow = rotate();
+    await expect.poll(trusted).not.toBe(first);
+    expect(await Promise.race([slow, sleep(3_000)])).toBeUndefined();
+    await connect(first, ports[1]!);
+    process.kill(pid, 'SIGCONT');
+    expect(await slow).toMatchObject({
+      code: 0,
+      stderr: expect.not.stringContaining('not loaded'),
+    });
+    const second = await trusted();
+    expect(second).not.toContain(first.trim());
+    await Promise.all(ports.map((port) => connect(second, port)));
+
+    process.kill(pid, 'SIGSTOP');
+    const { code, stderr } = await rotate();
+    process.kill(pid, 'SIGCONT');
+    expect([code, stderr.match(/\w+(?= on \w+ has not loaded)/g)]).toEqual([0, ['main']]);
+    const third = await trusted();
+    expect(third).not.toContain(second.trim());
+    await expect.poll(() => connect(third, rw)).toBeUndefined();
+  } finally {
+    await cluster.destroy();
+  }
+});
 
 longTest('PostgreSQL 15 sends no password to an impostor on a loopback port', async () => {
   const cluster = await TestCluster.open();

@@ -41,6 +41,7 @@ import { SiteKeeper } from './site/keeper.ts';
 import { reportsOf, servicesOf, type Services } from './host/services.ts';
 import { oldestMajor } from './host/engines.ts';
 import { ServerCertificate, wantsCertificate } from './host/server-certificate.ts';
+import { TlsReload } from './host/tls-reload.ts';
 import { Standing } from './membership/standing.ts';
 import { HostVolumes } from './host/volumes.ts';
 import { decideGroup } from '../decide/group/decide.ts';
@@ -128,6 +129,7 @@ export class Agent {
   readonly #standing: Standing;
   /** The certificate of this host's PostgreSQL servers and loggers. */
   readonly serverCertificate: ServerCertificate;
+  readonly tlsReload: TlsReload;
   /** Rings when the cluster's documents change. */
   readonly #certificateBell = new Bell();
   readonly #shardsBell = new Bell();
@@ -206,6 +208,7 @@ export class Agent {
       onIdentity: (renewed) => {
         this.#server?.setIdentity(renewed);
         transport.identify(renewed);
+        this.#reloadTls();
       },
     });
     this.view = new ClusterView(
@@ -265,7 +268,7 @@ export class Agent {
         Object.values(this.view.cluster?.document.spec.groups ?? {}).some(wantsCertificate),
       major: () => oldestMajor(this.view),
       certify: (request) => this.#standing.certify(request),
-      onChange: () => this.#life.run('using the certificate', () => this.#useCertificate()),
+      onChange: () => this.#reloadTls(),
     });
     this.volumes = new HostVolumes({
       ...common,
@@ -292,6 +295,7 @@ export class Agent {
       placed: () => this.#addresses.placed(),
     });
     this.services = servicesOf(common, this);
+    this.tlsReload = new TlsReload(this.members, this.services);
     this.decider = new Decider({
       store,
       view: this.view,
@@ -618,9 +622,8 @@ export class Agent {
   }
 
   /** Passes a new server certificate to the members and routers of this host. */
-  async #useCertificate(): Promise<void> {
-    await this.members.update();
-    await this.services.routers.update();
+  #reloadTls(): void {
+    this.#life.run('using the certificates', () => this.tlsReload.request());
   }
 
   #changed(): void {

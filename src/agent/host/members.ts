@@ -166,6 +166,17 @@ export class HostMembers {
     );
   }
 
+  /** The running members that have not loaded the certificates of their orders. */
+  pendingReloads(): string[] {
+    return [...this.#running.values()]
+      .filter(({ runner, postgres }) =>
+        runner instanceof LoggerRunner
+          ? runner.member.needsReload
+          : postgres?.configurator.hasStaleCredentials === true,
+      )
+      .map(({ place }) => place.member);
+  }
+
   reports(): MemberReport[] {
     return [...this.#running.values()].map(({ runner, leaves, place }) => {
       const error = leaves ?? this.#options.view.obstacle(place.group);

@@ -7,6 +7,7 @@ import { readIdentity, writeIdentity } from '../../common/identity/files.ts';
 import { makeKey, makeRequest } from '../../common/identity/request.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { adminDir } from '../../system/home.ts';
+import { until } from '../../system/wait.ts';
 import { type Cluster, clusterName, withNamedCluster } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import { removeOwnAuthority } from '../../common/client/admin.ts';
@@ -21,14 +22,17 @@ export interface Renewed {
 }
 
 const TIMEOUT_MS = 60_000;
+/** Longer than a coordinator takes to replace its workers. */
+const RELOAD_MS = 30_000;
 const POLL_MS = 200;
 
 /** Renews the certificates of all agents and of this machine's administrator. */
 export function rotateCertificates(caller: Control): Promise<Renewed[]> {
-  return locked(caller, async (control, name) => [
-    ...(await renewAgents(control, name)),
-    await renewAdmin(control, name),
-  ]);
+  return locked(caller, async (control, name) => {
+    const renewed = [...(await renewAgents(control, name)), await renewAdmin(control, name)];
+    await waitForReloads(control, name, new Set());
+    return renewed;
+  });
 }
 
 /**
@@ -60,12 +64,44 @@ export const rotateCredentials = (
 
 /** Like rotateAuthority(), for a caller that already holds the cluster's lock. */
 async function replaceAuthority(control: Control, name: string): Promise<Renewed[]> {
-  const deadline = new Deadline(control, TIMEOUT_MS);
-  await step(control, name, 'introduce', 'trust a new authority', deadline);
-  await step(control, name, 'switch', 'let the new authority sign', deadline);
+  const skipped = new Set<string>();
+  await step(control, name, 'introduce', 'trust a new authority');
+  await waitForReloads(control, name, skipped);
+  await step(control, name, 'switch', 'let the new authority sign');
   const renewed = [...(await renewAgents(control, name)), await renewAdmin(control, name)];
-  await step(control, name, 'drop', 'stop trusting the old authority', deadline);
+  await waitForReloads(control, name, skipped);
+  await step(control, name, 'drop', 'stop trusting the old authority');
+  await waitForReloads(control, name, skipped);
   return renewed;
+}
+
+/**
+ * Waits until the members and routers use what their agents have. One that hangs must not keep a
+ * stolen authority valid, so it is left behind with a warning.
+ * @param skipped the processes that were left behind before; further ones are added
+ */
+async function waitForReloads(control: Control, name: string, skipped: Set<string>): Promise<void> {
+  const { progress, signal } = control;
+  progress.step('reload the members and routers');
+  const late = await withNamedCluster(control, name, async (cluster) => {
+    const hosts = await allHosts(cluster);
+    const pendingOn = async (host: string): Promise<string[]> => {
+      const { pendingReloads = [] } = await cluster.callHost(host, 'GET /v1/trust', {}, { signal });
+      return pendingReloads.map((one) => `${one} on ${host}`).filter((one) => !skipped.has(one));
+    };
+    let pending: string[] = [];
+    const isLoaded = async (): Promise<boolean> =>
+      (pending = (await Promise.all(hosts.map(pendingOn))).flat()).length === 0;
+    await until(isLoaded, RELOAD_MS, POLL_MS);
+    return pending;
+  });
+  progress.done();
+  for (const one of late) {
+    skipped.add(one);
+    progress.warn(
+      `${one} has not loaded the new certificates within ${RELOAD_MS / 1000} s, and its connections may fail until it does: see \`pgorbit status\``,
+    );
+  }
 }
 
 /**
@@ -108,8 +144,8 @@ async function step(
   name: string,
   what: RotationStep,
   shown: string,
-  deadline: Deadline,
 ): Promise<void> {
+  const deadline = new Deadline(control, TIMEOUT_MS);
   control.progress.step(shown);
   await withNamedCluster(control, name, async (cluster) => {
     const hosts = await allHosts(cluster);

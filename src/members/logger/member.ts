@@ -123,6 +123,11 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
     };
   }
 
+  /** Whether the process lacks settings that it can adopt while it runs, such as a certificate. */
+  get needsReload(): boolean {
+    return this.process !== null && this.#settings() === 'tune';
+  }
+
   #settings(): Facts['settings'] {
     if (this.process?.outdated === true) return this.spared ? 'restart' : 'same';
     return this.#running === null

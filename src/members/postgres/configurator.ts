@@ -76,6 +76,12 @@ export class Configurator {
     return this.#loaded?.reloads ?? null;
   }
 
+  /** Whether the server answers, and has not loaded the credentials of its orders. */
+  get hasStaleCredentials(): boolean {
+    const wanted = JSON.stringify(ownCredentials(this.#member));
+    return this.#member.observation !== null && this.#loaded?.text.endsWith(wanted) !== true;
+  }
+
   /** Whether the running server has the goal's configuration, as of the last look at its data. */
   async isInForce(goal: Goal): Promise<boolean> {
     const { folder, observer, observation, orders } = this.#member;
@@ -184,7 +190,7 @@ export class Configurator {
   }
 
   /**
-   * @returns the configuration files, and a text for detecting changes, which also includes the
+   * @returns the configuration files, and a text for detecting changes, which ends with the
    * credential files
    */
   async #render(

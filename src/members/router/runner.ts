@@ -105,6 +105,12 @@ export class RouterRunner {
     return this.#wanted === null || isCurrent ? null : `the router of ${this.#options.group}`;
   }
 
+  /** Names the router while its process has not loaded the wanted configuration. */
+  pendingReload(): string | null {
+    const isLoaded = this.#own.process === null || isDeepStrictEqual(this.#config, this.#wanted);
+    return isLoaded ? null : `the router of ${this.#options.group}`;
+  }
+
   /** Lets the router's transactions end, after which it exits. The Lifecycle must have ended. */
   async drain(timeoutMs: number, signal: AbortSignal): Promise<void> {
     this.#error = { code: 'operation-failed', message: 'its host is stopping' };

@@ -50,6 +50,7 @@ export const ENROLMENT_HANDLERS = {
 
   'GET /v1/trust': async (agent) => ({
     trusts: certificatesIn(agent.credentials.identity.ca).map(fingerprintOf),
+    pendingReloads: agent.tlsReload.pending(),
   }),
 
   'POST /v1/rotate': (agent, { step }) => agent.enrolment.rotateAuthority(step),

@@ -118,7 +118,11 @@ export const trust = call({
   name: 'GET /v1/trust',
   summary: 'The SHA-256 of each CA certificate that the asked agent trusts',
   request: nothing,
-  answer: z.object({ trusts: z.array(z.string()) }),
+  answer: z.object({
+    trusts: z.array(z.string()),
+    /** The host's processes that have not loaded these authorities or their certificate yet. */
+    pendingReloads: z.array(z.string()).optional(),
+  }),
 });
 
 export const rotate = call({
