@@ -48,7 +48,7 @@ test('both logs are rotated, and a follower that was held up misses no line', as
   onTestFinished(async () => void (await follower.stop('SIGKILL')));
   let printed = '';
   follower.child.stdout!.on('data', (text) => (printed += text));
-  await expect.poll(() => printed).toContain('LOG:');
+  await expect.poll(() => log('ready').then(() => printed)).toContain('LOG:  ready');
   follower.child.kill('SIGSTOP');
   await askMember(
     cluster,
