@@ -120,6 +120,8 @@ longTest('a new authority waits for a slow router, but not for one that hangs', 
     await Promise.all(ports.map((port) => connect(second, port)));
 
     process.kill(pid, 'SIGSTOP');
+    const hurried = await cluster.cli('rotate', 'certificates', '--ca', '--timeout', '10s');
+    expect(hurried.stderr).toContain('did not load the new certificates in time');
     const { code, stderr } = await rotate();
     process.kill(pid, 'SIGCONT');
     expect([code, stderr.match(/\w+(?= on \w+ has not loaded)/g)]).toEqual([0, ['main']]);

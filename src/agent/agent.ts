@@ -621,7 +621,6 @@ export class Agent {
     return this.#standing.directory.clientOf(host);
   }
 
-  /** Passes a new server certificate to the members and routers of this host. */
   #reloadTls(): void {
     this.#life.run('using the certificates', () => this.tlsReload.request());
   }

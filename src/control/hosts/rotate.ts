@@ -7,7 +7,6 @@ import { readIdentity, writeIdentity } from '../../common/identity/files.ts';
 import { makeKey, makeRequest } from '../../common/identity/request.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { adminDir } from '../../system/home.ts';
-import { until } from '../../system/wait.ts';
 import { type Cluster, clusterName, withNamedCluster } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import { removeOwnAuthority } from '../../common/client/admin.ts';
@@ -24,13 +23,15 @@ export interface Renewed {
 const TIMEOUT_MS = 60_000;
 /** Longer than a coordinator takes to replace its workers. */
 const RELOAD_MS = 30_000;
+const ROTATION_MS = TIMEOUT_MS + 3 * RELOAD_MS;
 const POLL_MS = 200;
 
 /** Renews the certificates of all agents and of this machine's administrator. */
 export function rotateCertificates(caller: Control): Promise<Renewed[]> {
   return locked(caller, async (control, name) => {
+    const deadline = new Deadline(control, ROTATION_MS);
     const renewed = [...(await renewAgents(control, name)), await renewAdmin(control, name)];
-    await waitForReloads(control, name, new Set());
+    await waitForReloads(control, name, new Set(), deadline);
     return renewed;
   });
 }
@@ -64,14 +65,15 @@ export const rotateCredentials = (
 
 /** Like rotateAuthority(), for a caller that already holds the cluster's lock. */
 async function replaceAuthority(control: Control, name: string): Promise<Renewed[]> {
+  const deadline = new Deadline(control, ROTATION_MS);
   const skipped = new Set<string>();
-  await step(control, name, 'introduce', 'trust a new authority');
-  await waitForReloads(control, name, skipped);
-  await step(control, name, 'switch', 'let the new authority sign');
+  await step(control, name, 'introduce', 'trust a new authority', deadline);
+  await waitForReloads(control, name, skipped, deadline);
+  await step(control, name, 'switch', 'let the new authority sign', deadline);
   const renewed = [...(await renewAgents(control, name)), await renewAdmin(control, name)];
-  await waitForReloads(control, name, skipped);
-  await step(control, name, 'drop', 'stop trusting the old authority');
-  await waitForReloads(control, name, skipped);
+  await waitForReloads(control, name, skipped, deadline);
+  await step(control, name, 'drop', 'stop trusting the old authority', deadline);
+  await waitForReloads(control, name, skipped, deadline);
   return renewed;
 }
 
@@ -80,7 +82,12 @@ async function replaceAuthority(control: Control, name: string): Promise<Renewed
  * stolen authority valid, so it is left behind with a warning.
  * @param skipped the processes that were left behind before; further ones are added
  */
-async function waitForReloads(control: Control, name: string, skipped: Set<string>): Promise<void> {
+async function waitForReloads(
+  control: Control,
+  name: string,
+  skipped: Set<string>,
+  deadline: Deadline,
+): Promise<void> {
   const { progress, signal } = control;
   progress.step('reload the members and routers');
   const late = await withNamedCluster(control, name, async (cluster) => {
@@ -89,11 +96,15 @@ async function waitForReloads(control: Control, name: string, skipped: Set<strin
       const { pendingReloads = [] } = await cluster.callHost(host, 'GET /v1/trust', {}, { signal });
       return pendingReloads.map((one) => `${one} on ${host}`).filter((one) => !skipped.has(one));
     };
-    let pending: string[] = [];
-    const isLoaded = async (): Promise<boolean> =>
-      (pending = (await Promise.all(hosts.map(pendingOn))).flat()).length === 0;
-    await until(isLoaded, RELOAD_MS, POLL_MS);
-    return pending;
+    const end = performance.now() + RELOAD_MS;
+    for (;;) {
+      const pending = (await Promise.all(hosts.map(pendingOn))).flat();
+      if (pending.length === 0 || performance.now() > end) return pending;
+      await deadline.rest(POLL_MS, () => ({
+        message: `${pending.join(', ')} did not load the new certificates in time`,
+        hint: 'run the same command again, with a longer --timeout',
+      }));
+    }
   });
   progress.done();
   for (const one of late) {
@@ -144,8 +155,8 @@ async function step(
   name: string,
   what: RotationStep,
   shown: string,
+  deadline: Deadline,
 ): Promise<void> {
-  const deadline = new Deadline(control, TIMEOUT_MS);
   control.progress.step(shown);
   await withNamedCluster(control, name, async (cluster) => {
     const hosts = await allHosts(cluster);
