@@ -144,6 +144,9 @@ test('a session with TLS outlives its password, and statistics count it', async 
   expect([rows[0].client_dn, rows[0].long.length]).toEqual(['/CN=eve', 20_000_000]);
   const exporter = await logIn('pgorbit', 'second');
   const shown = async (what: string) => (await exporter.query(`SHOW ${what};`)).rows;
+  expect(await shown('pools')).toContainEqual(
+    expect.objectContaining({ user: 'eve', cl_active: '1', sv_active: '1', maxwait: '0' }),
+  );
   // After a pause, the router may reconnect while the session does. The unused connection is closed
   // after some seconds, during which the session has to keep its own.
   await eve.query('begin; select 1');
