@@ -68,6 +68,7 @@ step('`switchover` makes the replica the primary', async () => {
 
 step('a killed primary is replaced', async () => {
   await cluster.kill('n2');
+  await expect.poll(() => cluster.group(), WAIT).toMatchObject({ primary: 'n1' });
   expect((await healthy(cluster)).primary).toBe('n1');
 });
 
