@@ -384,6 +384,33 @@ describeEngines(suiteVersions(15), (engine, version) => {
     },
   );
 
+  it
+    .runIf(isCitus)
+    .each(['listen news', 'begin; listen news; commit', "do 'begin listen news; end'"])(
+    'lets a consistent read of one key wait for commits under way after "%s" (only with Citus)',
+    async (listen) => {
+      const gtm = shards.servers.get(GTM)!;
+      const [listener, committer] = [await shards.connect(CONSISTENT), await gtm.connect()];
+      try {
+        await listener.query(listen);
+        // A two-phase commit holds this lock until the last datanode has committed.
+        await committer.query('begin; lock pg_dist_transaction in row exclusive mode');
+        const name = value(listener, 'select name from t where id = 7');
+        const waiting = `select count(*) from pg_locks
+          where relation = 'pg_dist_transaction'::regclass and mode = 'ShareLock' and not granted`;
+        await expect.poll(() => gtm.value(waiting)).toBe('1');
+        await client.query("update t set name = 'announced' where id = 7");
+        await committer.query('commit');
+        expect(await name).toBe('announced');
+        await listener.query('unlisten *');
+        const sender = "select current_setting('application_name') from t where id = 7";
+        expect(await value(listener, sender)).toMatch(/^pgorbit/);
+      } finally {
+        await Promise.all([committer.end(), listener.end()]);
+      }
+    },
+  );
+
   it.runIf(isCitus)(
     'finds rows that have moved without the knowledge of the coordinator (only with Citus)',
     async () => {

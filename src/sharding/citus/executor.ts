@@ -196,13 +196,14 @@ class CitusExecutor extends Executor {
 
   /**
    * Whether the statement can bypass the gtm. With consistent reads it may use only one shard,
-   * because two shards on one datanode may commit at different moments.
+   * because two shards on one datanode may commit at different moments. Nor may the session listen,
+   * because the gtm can deliver a notification before the datanodes have committed.
    */
   #mayGoDirectly(statement: Statement): boolean {
     return (
       statement.kind === 'routed' &&
       !statement.hasUserTypes &&
-      (statement.pins.length === 1 || !this.view.readsConsistently)
+      (!this.view.readsConsistently || (statement.pins.length === 1 && !this.view.isListening))
     );
   }
 
@@ -247,6 +248,8 @@ class CitusExecutor extends Executor {
     const end = await (kind === 'gtm'
       ? this.onGtm(request, { ...statement, writes: true })
       : this.forward(GTM, request, true));
+    // The statement may be LISTEN or UNLISTEN.
+    if (kind === 'gtm' && view.readsConsistently && traitsIn(text).leavesState) view.changed();
     // The gtm found a table that the cached definitions lack, perhaps created by a function.
     if (kind === 'refused' && statement.error.report('ERROR').code === '42P01')
       view.announceAtEnd(CHANGED_DEFINITIONS);

@@ -42,7 +42,8 @@ const readSession = (
 select pg_catalog.current_setting('array_nulls'), pg_catalog.to_json(pg_catalog.current_schemas(false)), pg_catalog.pgxc_temporary(),
   pg_catalog.current_setting('default_transaction_isolation'), pg_catalog.current_setting('default_transaction_read_only'),
   pg_catalog.current_setting('extra_float_digits'), pg_catalog.current_setting('pgorbit.consistent_reads', true),
-  pg_catalog.current_setting('client_min_messages'), ${SETTINGS}`;
+  pg_catalog.current_setting('client_min_messages'), exists (select from pg_catalog.pg_listening_channels()),
+  ${SETTINGS}`;
 
 const plain = new WeakMap<Analysis, boolean>();
 /** The definitions that the cache of stored code is known to be no older than. */
@@ -63,6 +64,8 @@ const merged = (all: readonly Findings[]): Findings => ({
 export class SessionView {
   /** The setting pgorbit.consistent_reads, which matters only with Citus. */
   readsConsistently = false;
+  /** Whether the session listens for notifications. */
+  isListening = false;
   /** Whether client_min_messages lets notices through. */
   showsNotices = true;
   /** The time limits in milliseconds that are set, or have been at some time. */
@@ -343,8 +346,19 @@ export class SessionView {
       [this.#uncommitted, this.#lacking] = [shared, this.#defined];
     await this.#readUncommitted(gtm);
     const { names } = this.#customSettings;
-    const [[nulls, schemas, temporary, isolation, readOnly, digits, consistent, level, json] = []] =
-      await gtm.run(readSession(names));
+    const [row = []] = await gtm.run(readSession(names));
+    const [
+      nulls,
+      schemas,
+      temporary,
+      isolation,
+      readOnly,
+      digits,
+      consistent,
+      level,
+      listens,
+      json,
+    ] = row;
     const settings = settingsIn(json!, names);
     datanodeSettings.compareWith(settings);
     // A deferred trigger may yet set one.
@@ -369,6 +383,7 @@ export class SessionView {
     this.#hasStandardStrings = gtm.parameters.get('standard_conforming_strings') === 'on';
     this.#usesUtf8 = /^(?:UTF8|UNICODE|SQL_ASCII)$/.test(gtm.parameters.get('client_encoding')!);
     this.readsConsistently = !isOff(consistent || 'off');
+    this.isListening = listens === 't';
     this.showsNotices = level !== 'warning' && level !== 'error';
     this.#analyst = null;
     this.#shared = shared;
