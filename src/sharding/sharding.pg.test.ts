@@ -5,6 +5,7 @@ import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { failure, value } from '../router/testing/test-router.ts';
 import { command, suiteVersions, TestPostgres, VERSIONS } from '../wal/testing/postgres.ts';
 import { asOwner } from './citus/membership.ts';
+import { HOLD_COMMITS } from './citus/snapshot.ts';
 import { CitusUpkeep } from './citus/upkeep.ts';
 import { describeEngines } from './testing/engines.ts';
 import { finishTransactions } from './commit/recovery.ts';
@@ -407,6 +408,43 @@ describeEngines(suiteVersions(15), (engine, version) => {
         expect(await value(listener, sender)).toMatch(/^pgorbit/);
       } finally {
         await Promise.all([committer.end(), listener.end()]);
+      }
+    },
+  );
+
+  it.runIf(isCitus)(
+    'finds no deadlock when commits queue between the snapshots of two coordinators (only with Citus)',
+    async () => {
+      const gtm = shards.servers.get(GTM)!;
+      const sessions = await Promise.all([
+        gtm.connect(),
+        gtm.connect(),
+        shards.connect(),
+        shards.connect(),
+      ]);
+      const [first, second, a, b] = sessions;
+      const hold = HOLD_COMMITS.replaceAll("'2s'", '0');
+      const write = async (id: number): Promise<string> =>
+        `update t set name = 'x' where id = ${id}; update t set name = 'x' where id = ${await keyOnOtherNodeThan(id)}`;
+      const queue = [
+        [a, await write(1)],
+        [second, `${hold}; rollback`],
+        [b, await write(50)],
+      ] as const;
+      const waiting = `select count(*) from pg_locks join pg_stat_activity using (pid)
+        where relation = 'pg_dist_transaction'::regclass and not granted and backend_type = 'client backend'`;
+      try {
+        await first.query(hold);
+        const outcomes: Promise<unknown>[] = [];
+        for (const [session, sql] of queue) {
+          outcomes.push(failure(session.query(sql)));
+          await expect.poll(() => gtm.value(waiting)).toBe(String(outcomes.length));
+        }
+        await gtm.value('select check_distributed_deadlocks()');
+        await first.query('rollback');
+        expect(await Promise.all(outcomes)).toEqual([undefined, undefined, undefined]);
+      } finally {
+        await Promise.all(sessions.map((session) => session.end()));
       }
     },
   );

@@ -19,9 +19,14 @@ const BEGIN_EVERYWHERE = `
 set local citus.max_adaptive_executor_pool_size = 1; set local citus.multi_shard_modify_mode = sequential;
 select pg_catalog.broadcast_intermediate_result('pgorbit_snapshot', 'select')`;
 
-/** The timeouts keep a frozen coordinator or datanode from blocking commits for more than 2 s. */
-const HOLD_COMMITS = `
+/**
+ * The timeouts keep a frozen coordinator or datanode from blocking commits for more than 2 s. Citus's
+ * deadlock detector takes all transactions without a distributed ID for one, and would cancel a
+ * commit that waits between those of two coordinators.
+ */
+export const HOLD_COMMITS = `
 begin; set local lock_timeout = '2s'; set local idle_in_transaction_session_timeout = '2s';
+select pg_catalog.assign_distributed_transaction_id(0, pg_catalog.pg_backend_pid(), pg_catalog.now());
 select pg_catalog.pgxc_hold_commits()`;
 const RETRY_MS = 50;
 
