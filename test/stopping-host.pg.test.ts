@@ -35,6 +35,11 @@ async function session(host: string, endpoint = 'rw'): Promise<Client> {
   const client = new Client(uri.href).on('error', () => undefined);
   await client.connect();
   onTestFinished(() => client.end());
+  // A read that falls back to the primary would end with it.
+  if (endpoint === 'ro')
+    await expect
+      .poll(async () => (await client.query('select pg_is_in_recovery() as replica')).rows)
+      .toEqual([{ replica: true }]);
   return client;
 }
 

@@ -11,7 +11,7 @@ import type { StatusDocument } from '../model/api.ts';
 import type { AgentAddress } from '../model/agents.ts';
 import type { Credentials } from '../common/identity/credentials.ts';
 import { Bulletin } from './status/bulletin.ts';
-import { currentStatus } from './status/current-status.ts';
+import { BULLETIN_EVERY_MS, keepPublishingStatus } from './status/publishing.ts';
 import { eventOf } from './change/applied.ts';
 import { ChangeRunner } from './change/runner.ts';
 import { Decider } from './leading/decider.ts';
@@ -77,7 +77,6 @@ import { Callbacks } from './notify/callbacks.ts';
 const TAKE_OVER_MS = 10_000;
 /** How long it may take such an agent to connect to the others. */
 const CONNECTING_MS = 1_500;
-const BULLETIN_EVERY_MS = 2_000;
 const UPKEEP_EVERY_MS = 5_000;
 const ENGINE_EVERY_MS = 1_000;
 /** Pause between attempts to create the socket of the topology feed. */
@@ -307,7 +306,12 @@ export class Agent {
       avoid: (host) => stepAside(this, host),
       voters: () => this.voters(),
       onStopping: () => this.#bulletin.due.ring(),
-      onReports: () => this.primaries.look(),
+      onReports: () => {
+        this.primaries.look();
+        this.#bulletin.hurryForReplicas(
+          (group, name) => this.decider.seen(group)[name]?.report.state,
+        );
+      },
       isHeld: (group) => view.obstacle(group) !== null,
       tell,
       log: this.log,
@@ -439,12 +443,7 @@ export class Agent {
     this.#life.run('watching the lease', async (signal) => {
       while (!signal.aborted) await this.#leaseBell.wait(this.members.watchLease(), signal);
     });
-    const publish = async (): Promise<void> => {
-      const status = await currentStatus(this);
-      this.notifier.see(status);
-      await this.#bulletin.publish(status);
-    };
-    this.chores.every(BULLETIN_EVERY_MS, 'telling the status', publish, this.#bulletin.due);
+    keepPublishingStatus(this, this.#bulletin);
     this.#life.every(COUNTS_EVERY_MS, 'counting events', async () => this.events.flush('due'));
     this.#life.every(UPKEEP_EVERY_MS, 'looking after the members', () => this.members.runUpkeep());
     watchHosts(this, this.#life);

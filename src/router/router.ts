@@ -4,7 +4,7 @@ import { Lifecycle } from '../system/lifecycle.ts';
 import { PEER_CHECK_MS } from '../system/tcp.ts';
 import type { Account } from '../model/spec.ts';
 import { TopologyFollower } from '../topology/follow.ts';
-import type { GroupTopology, MemberTopology } from '../topology/topology.ts';
+import { READABLE_STATES, type GroupTopology, type MemberTopology } from '../topology/topology.ts';
 import { CancelKeys } from '../wire/cancel.ts';
 import { ClientConnection } from '../wire/client.ts';
 import type { RemoteTls } from '../wire/remote-tls.ts';
@@ -288,16 +288,13 @@ export function serversOf({ writes, members, restores, isUpgrading }: GroupTopol
   return {
     primary: writes === 'open' && primary !== undefined ? addressOf(primary) : null,
     replicas: members
-      .filter(({ role, state, reads }) => role === 'replica' && reads !== false && READS.has(state))
+      .filter(
+        ({ role, state, reads }) =>
+          role === 'replica' && reads !== false && READABLE_STATES.has(state),
+      )
       .map(addressOf),
     isClosed: writes === 'closed',
     restores,
     isUpgrading,
   };
 }
-
-/**
- * The states in which a replica may get queries. `unknown` is included because an agent that has
- * just started knows no states yet; the router checks for itself which replicas answer.
- */
-const READS: ReadonlySet<string> = new Set(['streaming', 'catching-up', 'unknown']);

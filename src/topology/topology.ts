@@ -9,6 +9,16 @@ import { purposeOf } from '../model/upgrade.ts';
 
 export type { GroupTopology, MemberTopology, Topology } from '../contract/topology.ts';
 
+/**
+ * The states in which a replica may get queries. `unknown` is included because an agent that has
+ * just started knows no states yet; the router checks for itself which replicas answer.
+ */
+export const READABLE_STATES: ReadonlySet<string> = new Set([
+  'streaming',
+  'catching-up',
+  'unknown',
+]);
+
 export interface TopologyInput {
   cluster: string;
   document: ClusterDocument | null;

@@ -10,6 +10,7 @@ import { ViewsFeed } from '../../members/postgres/views/feed.ts';
 import type { EventLog } from './event-log.ts';
 import type { Log } from '../../system/log.ts';
 import { Bell } from '../../system/lifecycle.ts';
+import { READABLE_STATES } from '../../topology/topology.ts';
 import type { RecordAt } from '../documents.ts';
 
 /** An unchanged status is sent again after this time, because the views show its age. */
@@ -66,6 +67,17 @@ export class Bulletin {
   hurryFor(groups: Iterable<RecordAt>): void {
     for (const { record } of groups)
       if (record.promotion?.hung || record.stallFailovers !== undefined) this.due.ring();
+  }
+
+  /**
+   * A group is healthy as soon as its replicas stream, but the routers send all reads to the
+   * primary until the status has told them so.
+   */
+  hurryForReplicas(reportedState: (group: string, member: string) => string | undefined): void {
+    for (const group of this.newest?.groups ?? [])
+      for (const { name, state } of group.members)
+        if (!READABLE_STATES.has(state) && reportedState(group.name, name) === 'streaming')
+          this.due.ring();
   }
 
   /** `newest`, with the time since it has arrived. */
