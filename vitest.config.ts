@@ -47,7 +47,8 @@ export default defineConfig({
           include: ['{src,test,sim,chaos,bench}/**/*.test.ts'],
           exclude: ['**/*.pg.test.ts', 'sim/*.test.ts', MOCKED, '**/node_modules/**'],
           setupFiles: 'test/support/property-seed.ts',
-          pool: 'threads',
+          // With threads, a child that one test starts briefly holds the sockets that another closes.
+          pool: 'forks',
           isolate: false,
           maxWorkers: 3,
           testTimeout: 300_000,
