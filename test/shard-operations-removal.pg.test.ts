@@ -35,6 +35,17 @@ const manifest = (): Promise<string> =>
 const newestChange = async () => (await cluster.call('GET /v1/change', {})).change;
 const WAIT = { timeout: 90_000, interval: 100 };
 
+/**
+ * A vacuum of the catalogs removes pg_internal.init, and a full server that lacks this file refuses
+ * connections instead of rows. So autovacuum is left nothing to do, and a login writes the file.
+ */
+async function writeInitFiles(member: string): Promise<void> {
+  const uri = await cluster.uri('--member', member);
+  const databases = [uri, shopAt(uri)];
+  for (const database of databases) await runAt(database, 'analyze', 'vacuum');
+  for (const database of databases) await runAt(database);
+}
+
 describeEngines([EMBEDDED_18], (engine, version) => {
   const isCitus = engine === 'citus';
   beforeAll(async () => {
@@ -166,6 +177,7 @@ describeEngines([EMBEDDED_18], (engine, version) => {
       ...(isCitus ? NARROW_WITH_CITUS : ['create table narrow (id int, body text) to node (dn2)']),
       `insert into narrow ${rows}`,
     );
+    await writeInitFiles('dn1a');
     await expect(writeFile(filler, Buffer.alloc(200 * 2 ** 20))).rejects.toThrow('ENOSPC');
     await expect(run(`insert into wide ${rows}`)).rejects.toMatchObject({
       code: isCitus ? 'XX000' : '53100',
