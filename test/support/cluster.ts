@@ -19,7 +19,7 @@ import {
   sendSignal,
   type ProcessId,
 } from '../../src/system/proc.ts';
-import { adminDir, agentDir } from '../../src/system/home.ts';
+import { adminDir, agentDir, raftDir } from '../../src/system/home.ts';
 import { sleep } from '../../src/system/lifecycle.ts';
 import { EVENTS_AT_ONCE, type OrbitEvent } from '../../src/system/event.ts';
 import { mergeEvents } from '../../src/control/observe/events.ts';
@@ -39,6 +39,7 @@ import { listAgents, listClusters, readApplied } from '../../src/common/client/a
 import { usedPorts } from '../../src/decide/cluster/ports.ts';
 import type { CallName, Calls } from '../../src/common/api/calls.ts';
 import { loseAgent } from './host.ts';
+import { waitForWitnesses } from './witnesses.ts';
 import { shelteredPrograms } from '../../src/common/process/own-programs.ts';
 import { isRoot } from '../../src/system/paths/trust.ts';
 import { removeTree } from '../../src/system/files.ts';
@@ -254,10 +255,14 @@ export class TestCluster {
 
   /**
    * Sends a signal to a member's postmaster. After SIGKILL, waits until the process has exited.
+   * The primary of a healthy quorum group is killed once the others can elect without it.
    * @returns the process ID
    */
   async kill(member: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<number> {
-    const { id } = await this.#running(member);
+    const group = await this.group();
+    const { id, host } = await this.#running(member);
+    if (signal === 'SIGKILL' && member === group.primary)
+      await waitForWitnesses(group, raftDir(agentDir(this.home, this.#name, host)));
     sendSignal(id.pid, signal);
     if (signal === 'SIGKILL') {
       this.#killed.add(id.pid);
