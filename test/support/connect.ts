@@ -42,12 +42,11 @@ export interface ConnectOptions {
   connectMs?: number;
   /** The time limit for a statement. By default there is none. */
   queryMs?: number;
+  /** Gets the errors of the idle connection. The next query fails without naming their cause. */
+  onError?: (error: Error) => void;
 }
 
-/**
- * Connects to one server. Errors of an idle connection are ignored, because the next query fails
- * anyway.
- */
+/** Connects to one server. */
 export async function connectTo(target: Target, options: ConnectOptions = {}): Promise<Client> {
   const client = new Client({
     ...target,
@@ -56,7 +55,7 @@ export async function connectTo(target: Target, options: ConnectOptions = {}): P
     ...(options.queryMs === undefined ? {} : { query_timeout: options.queryMs }),
     application_name: 'pgorbit-test',
   });
-  client.on('error', () => undefined);
+  client.on('error', (error) => options.onError?.(error));
   try {
     await client.connect();
     return client;

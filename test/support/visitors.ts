@@ -33,8 +33,15 @@ export class Visitors {
 
   async #visit(target: Target): Promise<void> {
     const id = (this.#next += 1);
-    const client = await connectTo(target, { connectMs: PATIENCE_MS, queryMs: PATIENCE_MS });
+    const idleErrors: Error[] = [];
+    const client = await connectTo(target, {
+      connectMs: PATIENCE_MS,
+      queryMs: PATIENCE_MS,
+      onError: (error) => idleErrors.push(error),
+    });
     try {
+      // The end of a session can arrive in one packet with the end of its login.
+      if (idleErrors[0] !== undefined) throw idleErrors[0];
       await client.query(`insert into visits values (${id})`);
       this.acknowledged.push(id);
       await client.end();
