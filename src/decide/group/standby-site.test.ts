@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { DATA_HINTS } from '../../model/repair.ts';
+import { FRESH_MS } from './context.ts';
 import { Scene, down, memberSpec } from './testing/build.ts';
 import type { SiteUpstream, SiteView } from './site-view.ts';
 
@@ -292,8 +293,22 @@ describe('a group whose site becomes the primary site', () => {
     const scene = standby();
     scene.site = taking({ end: { timeline: 1, lsn: '0/140' } });
     expect(scene.decide(10_000)).toMatchObject({ promotion: null, standbySite: true });
-    scene.report('n2', { lsn: '0/140', received: '0/140' });
-    expect(scene.decide()).toMatchObject({ promotion: { candidate: 'n2' } });
+    scene.report('n2', { lsn: '0/140', received: '0/140' }).decide();
+    expect(scene.decide(FRESH_MS)).toMatchObject({ promotion: { candidate: 'n2' } });
+  });
+
+  test('promotes its leader even if a follower is the first to report the last WAL', () => {
+    const scene = standby();
+    const last = { lsn: '0/140', received: '0/140' };
+    scene.site = taking({ end: { timeline: 1, lsn: '0/140' } });
+    expect(scene.report('n2', last).decide().promotion).toBeNull();
+    expect(scene.report('n1', last).decide(500).promotion).toMatchObject({ candidate: 'n1' });
+  });
+
+  test('does not wait for a leader that is down', () => {
+    const scene = standby();
+    scene.site = taking();
+    expect(scene.report('n1', down(false)).decide().promotion).toMatchObject({ candidate: 'n2' });
   });
 
   test('promotes a member that has all WAL without an election; a later election also requires all WAL', () => {

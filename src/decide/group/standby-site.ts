@@ -6,6 +6,7 @@
 import {
   candidates,
   comparePositions,
+  FRESH_MS,
   isMember,
   positionOf,
   streams,
@@ -101,11 +102,16 @@ export function takeOverSite(context: Context): boolean {
   if (input.site?.role === 'standby' || record.standbySite !== true) return false;
   const end = input.site?.end ?? null;
   const elects = !traitsOf(spec).readsLeftWal;
-  const able = candidates(context, 'received').filter(
+  const all = candidates(context, 'received');
+  const able = all.filter(
     (name) => end === null || comparePositions(positionOf(context.report(name)), end) >= 0,
   );
   const candidate = able.find((name) => name === record.primary) ?? able[0];
   if (candidate === undefined) return false;
+  // The others get their WAL from the leader, so a leader that seems to have less has not reported
+  // it yet.
+  const awaitsLeader = candidate !== record.primary && all.includes(record.primary ?? '');
+  if (awaitsLeader && context.heldFor('leader-behind', true) < FRESH_MS) return false;
   // The first voters are those that are known to stream.
   const choosesVoters = end !== null && spec.commit === 'quorum';
   if (choosesVoters && awaitsNews(context, ...Object.keys(record.members))) return false;
