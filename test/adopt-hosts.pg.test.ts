@@ -73,7 +73,10 @@ groups:
     expect(code, stderr).toBe(0);
 
     await first.must('adopt', '--finish', '--stop-command', old.command('stop -m fast'));
-    expect((await first.group()).archive?.state).toBe('streaming');
+    expect(await first.group()).toMatchObject({
+      primary: 'n1',
+      archive: { state: 'streaming', timeline: 2 },
+    });
     const home = join(first.home, 'test/h1/members/main/n1');
     await expect.poll(() => readdir(home)).not.toContain('source.key');
     expect(await readFile(join(home, 'replication.pass'), 'utf8')).not.toContain('secret');

@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { constants, open } from '../../system/paths/fs.ts';
 import { notAdopting } from '../../common/api/refusals.ts';
 import { START_AGAIN } from '../../decide/adoption/verdict.ts';
-import { missing } from '../../decide/cluster/health.ts';
+import { missing, unarchivedTimelines } from '../../decide/cluster/health.ts';
 import { type ControlData, controlFile, parseControlFile } from '../../engine/control.ts';
 import { askSource } from '../../engine/foreign/look.ts';
 import type { Adoption, FinishClaims, Origin, SourceState } from '../../model/adoption.ts';
@@ -66,7 +66,7 @@ export function finishAdoption(control: Control, request: FinishRequest): Promis
     const { spec } = await cluster.document();
     const deadline = new Deadline(control, PROMOTION_MS);
     const status = await waitFor(control, cluster, deadline, 'for the promotion', (now) => {
-      if (now.adoption === undefined) return missing(now, spec);
+      if (now.adoption === undefined) return [...missing(now, spec), ...unarchivedTimelines(now)];
       if (now.adoption.phase !== 'promoting')
         throw new PgorbitError(
           'unsafe',

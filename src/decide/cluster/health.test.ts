@@ -1,5 +1,5 @@
 import { expect, it, describe } from 'vitest';
-import { missing, pendingRestarts } from './health.ts';
+import { missing, pendingRestarts, unarchivedTimelines } from './health.ts';
 import { groupStatus, memberStatus, statusDocument, twoMembers } from './testing/specs.ts';
 import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 
@@ -30,6 +30,21 @@ describe('the list of what a cluster lacks to be healthy', () => {
       'the archiver of group main is starting',
     ]);
     expect(missingWith(up, archive('streaming'))).toEqual([]);
+  });
+
+  it('is complemented by unarchivedTimelines(), which names an archive on a former timeline', () => {
+    const members = [memberStatus('n1', { role: 'primary', state: 'running', timeline: 2 })];
+    const listed = (archive: object | null) =>
+      unarchivedTimelines(
+        statusDocument([
+          groupStatus('main', members, { archive: archive as GroupStatus['archive'] }),
+        ]),
+      );
+    expect(listed({ state: 'streaming', timeline: 1 })).toEqual([
+      'timeline 2 of group main is not archived yet',
+    ]);
+    expect(listed({ state: 'streaming', timeline: 2 })).toEqual([]);
+    expect(listed(null)).toEqual([]);
   });
 
   it('includes a primary that still streams as a standby', () => {

@@ -55,6 +55,19 @@ export function missing(
   });
 }
 
+/**
+ * Lists the groups whose archive has not reached the primary's timeline. An archiver that begins
+ * during a promotion streams the former timeline first, and then has to connect again.
+ */
+export function unarchivedTimelines({ groups }: StatusDocument): string[] {
+  return groups.flatMap(({ name, members, archive }) => {
+    const timeline = members.find(({ role }) => role === 'primary')?.timeline ?? 0;
+    return archive !== null && (archive.timeline ?? 0) < timeline
+      ? [`timeline ${timeline} of group ${name} is not archived yet`]
+      : [];
+  });
+}
+
 /** The state of the whole cluster, in a word. */
 export function overallState(status: StatusDocument): GroupStatus['state'] | 'not set up yet' {
   if (status.groups.length === 0) return 'not set up yet';
