@@ -60,6 +60,13 @@ describe('a primary that has to start again', () => {
     expect(scene.member('n3').unheard).toBe('likely');
   });
 
+  it('waits no longer for a voter that is becoming another cluster than for an absent one', () => {
+    const error = { code: 'not-ours', message: 'n3 has begun to become the cluster b' } as const;
+    const scene = promise(coldStart().report('n3', { error }), { n1: '0/200', n2: '0/200' });
+    expect(scene.wait(ABSENT_MS - 1).promotion?.phase).toBe('promise');
+    expect(scene.decide(1).promotion).toMatchObject({ phase: 'promote', candidate: 'n1' });
+  });
+
   it('does not start on the word of its own disk, unless the others are being removed', () => {
     const scene = promise(coldStart().quiet('n2').quiet('n3'), { n1: '0/200' });
     expect(scene.wait(2 * BUSY_MS).promotion?.phase).toBe('promise');

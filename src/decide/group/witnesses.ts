@@ -68,7 +68,9 @@ export function awaitsMembers(context: Context): boolean {
     const report = context.report(name);
     if (report === null) return context.silence(name) < ABSENT_MS;
     const hangs = promotion?.hung === true && name === promotion.primary;
-    return (report.failures === 0 && !hangs) || waited < ABSENT_MS;
+    // A member that is becoming another cluster never tries to promise, and so has no failures.
+    const fails = report.failures !== 0 || report.error?.code === 'not-ours';
+    return (!fails && !hangs) || waited < ABSENT_MS;
   });
 }
 
