@@ -142,13 +142,20 @@ describe('another cluster', () => {
     const { h1, file } = await threeMachines('replica');
     await powerOff(h1, 'h3');
     await silent(h1, 'h3');
-    const waiting = await h1.cli('remove', 'n3', '--timeout', '10s');
-    expect(waiting.stderr).toContain('`pgorbit host remove h3 --force`');
+    // Neither command can finish without h3.
+    const removing = h1.start(['remove', 'n3']);
+    let stderr = '';
+    removing.child.stderr!.on('data', (text) => (stderr += text));
+    await expect
+      .poll(() => stderr, WITHIN)
+      .toContain('`pgorbit host remove h3 --force`')
+      .finally(() => removing.stop());
     await writeFile(file, (await readFile(file, 'utf8')).replace(/^ {2}h3:.*\n/m, ''));
-    await h1.cli('up', file, '--timeout', '10s');
+    const applying = h1.start(['up', file]);
     await expect
       .poll(async () => (await h1.must<{ hosts: unknown[] }>('host', 'ls')).hosts[2], BY_COMMAND)
-      .toMatchObject({ host: 'h3', voter: false, members: ['n3'] });
+      .toMatchObject({ host: 'h3', voter: false, members: ['n3'] })
+      .finally(() => applying.stop());
     await h1.must('host', 'remove', 'h3', '--force');
     await h1.must('up');
     await settled(h1, ['h1', 'h2'], ['n1', 'n2']);
