@@ -1,20 +1,15 @@
 import { once } from 'node:events';
 import { createServer, type AddressInfo } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
+import { authenticationOk, errorResponse, readyForQuery } from '../../src/wire/backend.ts';
 import { Visitors } from './visitors.ts';
-
-function message(type: string, body: string) {
-  const bytes = Buffer.from(`${type}\0\0\0\0${body}`);
-  bytes.writeInt32BE(body.length + 4, 1);
-  return bytes;
-}
 
 /** The errors of a visitor whose sessions end with `code` in the packet that completes the login. */
 async function errorsAfter(code: string) {
   const answer = Buffer.concat([
-    message('R', '\0\0\0\0'),
-    message('Z', 'I'),
-    message('E', `SFATAL\0C${code}\0Mthe session ends\0\0`),
+    authenticationOk(),
+    readyForQuery(),
+    errorResponse({ severity: 'FATAL', code, message: 'the session ends' }),
   ]);
   const server = createServer((socket) =>
     socket.on('error', () => undefined).once('data', () => socket.end(answer)),
