@@ -34,12 +34,14 @@ async function forked(
   onTestFinished(() => former.destroy());
   await former.value('create table kept (id int primary key)');
   await former.stop();
-  const standby = async (): Promise<TestPostgres> => {
-    const made = await former.copyAsStandby({ primary_conninfo: conninfo(former) });
+  const standby = async (settings = {}): Promise<TestPostgres> => {
+    const made = await former.copyAsStandby({ primary_conninfo: conninfo(former), ...settings });
     onTestFinished(() => made.destroy());
     return made;
   };
-  const [primary, c, d] = [await standby(), await standby(), await standby()];
+  // After a reload, commits would not wait until the checkpointer has read the setting too.
+  const primary = await standby({ synchronous_standby_names: 'ANY 1 ("c@2", "d@2")' });
+  const [c, d] = [await standby(), await standby()];
   await former.start();
   // A WAL receiver starts streaming at the beginning of a segment, which belongs to both timelines.
   await former.value('select pg_switch_wal()');
@@ -72,7 +74,6 @@ describe.each(suiteVersions(18))(
   (version) => {
     it('acknowledges a commit that it never receives, if synchronous_standby_names lists its name', async () => {
       const { primary, c, d } = await forked(version);
-      await set(primary, 'synchronous_standby_names', 'ANY 1 ("c@2", "d@2")');
       const session = await primary.connect();
       const { rows } = await session.query<{ pid: number }>('select pg_backend_pid() as pid');
       const waitsFor = (): Promise<string> =>
