@@ -77,7 +77,14 @@ export const goal = open(
      * Accept writes. `slots` are the replication slots to keep; other slots of pgorbit's are dropped.
      * With `verify`, the server is started only on verified data (`MemberReport.verified`).
      */
-    primary: { slots: texts, synchronousNames: text, change: number, verify: flag },
+    primary: {
+      slots: texts,
+      synchronousNames: text,
+      change: number,
+      verify: flag,
+      /** Commits begin to wait for a follower with this change of the voters. */
+      firstQuorum: flag,
+    },
     /**
      * Follow `upstream` as a standby. A member without data of its current incarnation first gets a
      * clone or a base backup.

@@ -171,6 +171,8 @@ function goalOf(context: Context, member: MemberRecord): Goal {
       slots: slots(context, record.primary, record.primary),
       synchronousNames: namesFor(context, record.primary),
       change: record.voterChanges,
+      ...(record.voters.length === 1 &&
+        record.voterChange?.to.length === 2 && { firstQuorum: true }),
       ...(hasSeveralDisks(context) && { verify: true }),
     };
   if (record.primary === null)

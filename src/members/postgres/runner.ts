@@ -10,6 +10,7 @@ import { MemberLoop, UNREACHED_MS, type Rest } from '../loop.ts';
 import type { MemberEnvironment, Orders } from '../orders.ts';
 import { unlessPaused } from '../paused.ts';
 import { Finisher } from './after-upgrade.ts';
+import { FirstQuorum } from './first-quorum.ts';
 import { StaleValues } from './stale-values.ts';
 import { ReceiverLog } from './receiver-log.ts';
 import { Member } from './member.ts';
@@ -46,6 +47,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   readonly #upstream: UpstreamWatch;
   readonly #preparation: Preparation;
   readonly #finisher: Finisher;
+  readonly #firstQuorum: FirstQuorum;
   readonly #staleValues: StaleValues;
 
   constructor(
@@ -67,6 +69,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     this.#upstream = new UpstreamWatch(this.member);
     this.#preparation = new Preparation(this.member);
     this.#finisher = new Finisher(this.member);
+    this.#firstQuorum = new FirstQuorum(this.member);
     this.#staleValues = new StaleValues(this.member);
   }
 
@@ -147,6 +150,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     });
     const { meter, inspector } = member.observer;
     if (report.ready) report.activity = meter.activity(member.now(), inspector.longWaits);
+    if (this.#firstQuorum.isPending((this.seenUnder ?? member.orders).goal)) report.change = null;
     if (stall !== null) report.stall = stall;
     if (this.#watch.hasKilled) report.killed = true;
     if (upstreamStall !== null) report.upstreamStall = upstreamStall;
@@ -184,6 +188,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     this.#watch.look();
     this.#upstream.look();
     this.#finisher.look();
+    this.#firstQuorum.look();
     this.#staleValues.look();
     const control = member.folder.lastLook?.control;
     if (control && 'walSegmentSize' in control) this.disk.segmentBytes = control.walSegmentSize;

@@ -1,0 +1,45 @@
+/** PostgreSQL's checkpointer tells the sessions that commits have to wait, and it may be busy. */
+import { expect, onTestFinished, test } from 'vitest';
+import { sleep } from '../src/system/lifecycle.ts';
+import { sendSignal } from '../src/system/proc.ts';
+import { askMember } from './support/ask.ts';
+import { TestCluster } from './support/cluster.ts';
+
+test('a second voter is confirmed only when commits wait for it', async () => {
+  const cluster = await TestCluster.open();
+  onTestFinished(() => cluster.destroy());
+  const manifest = (commit: string) => `cluster: test
+hosts:
+  h1: { address: 127.0.0.1, port: ${cluster.firstPort} }
+groups:
+  main:
+    storage: local
+    commit: ${commit}
+    members:
+      n1: { role: primary, port: ${cluster.firstPort + 20} }
+      n2: { port: ${cluster.firstPort + 21} }
+      n3: { port: ${cluster.firstPort + 22} }
+`;
+  await cluster.up(manifest('async'));
+  const checkpointer = Number(
+    await askMember(
+      cluster,
+      "select pid from pg_stat_activity where backend_type = 'checkpointer'",
+    ),
+  );
+  const names = () => askMember(cluster, 'show synchronous_standby_names');
+  sendSignal(checkpointer, 'SIGSTOP');
+  const changed = cluster.up(manifest('quorum'));
+  try {
+    await expect.poll(names).not.toBe('');
+    // A confirmation takes a fraction of a second.
+    await sleep(3_000);
+    const { state, members } = await cluster.group();
+    expect(members.filter(({ voter }) => voter).map(({ name }) => name)).toEqual(['n1']);
+    expect(state).not.toBe('healthy');
+  } finally {
+    sendSignal(checkpointer, 'SIGCONT');
+    await changed;
+  }
+  expect(await names()).toBe('ANY 1 ("n2@1", "n3@1")');
+});
