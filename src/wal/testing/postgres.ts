@@ -283,6 +283,9 @@ export class TestPostgres {
   async waitForStandby(name: string): Promise<void> {
     await this.value(`alter system set synchronous_standby_names = 'ANY 1 ("${name}")'`);
     await this.value('select pg_reload_conf()');
+    // The checkpointer puts this setting in force, and may begin one checkpoint before it does.
+    await this.value('checkpoint');
+    await this.value('checkpoint');
   }
 
   get pid(): number | null {
