@@ -261,6 +261,9 @@ export class WalStream {
       return this.#finish();
     }
     if (type === 'E') throw new UpstreamError(this.#client.where, parseError(payload));
+    // A server that shuts down completes the command without CopyDone (WalSndDone() in walsender.c).
+    if (type === 'C')
+      throw new PgorbitError('host-unreachable', `${this.#client.where} is shutting down`);
     if (type !== 'd')
       throw new PgorbitError(
         'operation-failed',

@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';
+import { UpstreamError } from '../../wire/client.ts';
 import { explainStore } from '../folder-store.ts';
 import { OfAnotherCluster } from '../owner.ts';
 import type { SystemFolder } from '../repository.ts';
@@ -128,6 +129,9 @@ export async function newestBackupEnd(system: SystemFolder): Promise<WalPoint | 
 
 /** Turns an error of the archiver into a PgorbitError with a message for the user. */
 export function explain(error: unknown, where: string): PgorbitError {
+  // SQLSTATEs 57Pxx: the source starts or stops. An archiver on another host would fare no better.
+  if (error instanceof UpstreamError && error.state.startsWith('57P'))
+    return new PgorbitError('host-unreachable', error.message, { cause: error });
   const told = explainStore(error, where);
   if (told instanceof PgorbitError) return told;
   return new PgorbitError(

@@ -16,7 +16,7 @@ import { explain, newestBackupEnd } from './archiver.ts';
 import { holdArchive, type Held, Superseded } from './hold.ts';
 import { Missing } from './missing.ts';
 import { OpenArchive } from './open.ts';
-import { type ArchiveSource, archiveSession, WalGone } from './session.ts';
+import { type ArchiveSource, archiveSession, TimelineEnded, WalGone } from './session.ts';
 import type { ArchiveWriter } from './writer.ts';
 import type { WalPoint } from '../../wal/history.ts';
 import { GAP, type Grant } from '../../contract/backups.ts';
@@ -186,7 +186,8 @@ class Continuous {
       });
     } catch (error) {
       if (error instanceof Superseded) throw error;
-      if (!signal.aborted && !cut.signal.aborted) this.#failed(source.member, error);
+      const isOrderly = cut.signal.aborted || (streamed && error instanceof TimelineEnded);
+      if (!signal.aborted && !isOrderly) this.#failed(source.member, error);
     } finally {
       clearInterval(watch);
     }

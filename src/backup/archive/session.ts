@@ -78,6 +78,13 @@ export class WalGone extends PgorbitError {
   }
 }
 
+/** The server has changed to a new timeline during the session. The next session follows it. */
+export class TimelineEnded extends PgorbitError {
+  constructor(where: string, timeline: number) {
+    super('host-unreachable', `${where} ended its timeline ${timeline}`);
+  }
+}
+
 /** SQLSTATEs ("PostgreSQL Error Codes"). */
 const DUPLICATE_OBJECT = '42710';
 const UNDEFINED_OBJECT = '42704';
@@ -116,8 +123,8 @@ export const historyOf = (
   );
 
 /**
- * Never resolves. Throws when the connection is lost, and WalGone (`wal-invalid`) when the server
- * no longer has the WAL that the archive needs next.
+ * Never resolves. Throws when the connection is lost, TimelineEnded after a promotion, and WalGone
+ * (`wal-invalid`) when the server no longer has the WAL that the archive needs next.
  */
 export const archiveSession = (options: SessionOptions): Promise<never> =>
   withSource(options.source, options.signal, (client) => followTimelines(options, client));
@@ -141,10 +148,7 @@ async function followTimelines(options: SessionOptions, client: ReplicationClien
       if (left !== null && writer.written >= left) continue;
       await streamTimeline(options, client, writer, identity.position);
     }
-    throw new PgorbitError(
-      'host-unreachable',
-      `${client.where} ended its timeline ${history.timeline}`,
-    );
+    throw new TimelineEnded(client.where, history.timeline);
   } finally {
     writer.close();
   }
