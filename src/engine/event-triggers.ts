@@ -4,6 +4,7 @@
  * so they are disabled within the transaction, where no other session sees it. The catalog is
  * changed directly, because a database may lack PL/pgSQL.
  */
+import { SHORT_LOCK_WAITS } from './lock-waits.ts';
 
 export const PAUSE_TRIGGERS = `with paused as (
   update pg_catalog.pg_event_trigger t set evtenabled = 'D' from pg_catalog.pg_event_trigger old
@@ -18,3 +19,7 @@ from json_each_text(current_setting('pgorbit.paused')::json) where oid = key::oi
 /** For a superuser's own session. Several statements in one simple query are one transaction. */
 export const withoutTriggers = (statements: string): string =>
   `${PAUSE_TRIGGERS};\n${statements}\n;${RESUME_TRIGGERS}`;
+
+/** For DDL that an agent runs while clients work, and repeats if it fails. It locks what it replaces. */
+export const inBackground = (statements: string): string =>
+  `${SHORT_LOCK_WAITS};\n${withoutTriggers(statements)}`;

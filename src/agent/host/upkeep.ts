@@ -4,6 +4,7 @@
  */
 import type { HostRelease } from '../../contract/release.ts';
 import { DatanodeSetUp } from '../../sharding/index.ts';
+import { isLockConflict } from '../../engine/lock-waits.ts';
 import { SqlSession, type Sql } from '../../engine/sql.ts';
 import { dropUnfinished } from '../../engine/undo/unfinished.ts';
 import { toReport } from '../../system/errors.ts';
@@ -20,6 +21,8 @@ export type Upkeep = () => Promise<void>;
 
 /** The timeout of rehearsePromise(), and the largest replica lag at which it runs. */
 const REHEARSAL_MS = 1_000;
+/** The installation of the views gives way to clients' locks, which is reported only if it lasts. */
+const LOCKED_WARNING_MS = 60_000;
 
 /**
  * Creates the pgorbit views. Only the primary does this: the other members get them through its
@@ -29,6 +32,7 @@ export function showViews({ member }: MemberRunner, agents: () => readonly HostR
   const datanode = new DatanodeSetUp();
   const known = new Set<number>();
   const told = new Set<string>();
+  let lockedSince = new Map<string, number>();
   let knownIn = 0;
   return async () => {
     datanode.observe(agents(), performance.now());
@@ -43,13 +47,16 @@ export function showViews({ member }: MemberRunner, agents: () => readonly HostR
     // During an adoption, `postgres` stands for the database in the source's URI. The real one, on
     // which routers depend, must not count as done.
     const done = member.environment.secrets.adoption === undefined ? known : new Set<number>();
-    for (const { database, error } of await installViews(
-      connect,
-      done,
-      member.orders.spec,
-      datanode,
-    )) {
-      if (told.has(database)) continue;
+    const failures = await installViews(connect, done, member.orders.spec, datanode);
+    const now = performance.now();
+    lockedSince = new Map(
+      failures
+        .filter(({ error }) => isLockConflict(error))
+        .map(({ database }) => [database, lockedSince.get(database) ?? now]),
+    );
+    for (const { database, error } of failures) {
+      const isRecent = now - (lockedSince.get(database) ?? -Infinity) < LOCKED_WARNING_MS;
+      if (isRecent || told.has(database)) continue;
       told.add(database);
       member.tell({
         level: 'warning',

@@ -95,7 +95,6 @@ end $mend$;`;
 /** For a superuser, after guardOldTables(). */
 export const DROP_EARLIER = `
 set local client_min_messages = warning;
-set local lock_timeout = '500ms';
 drop view if exists pg_catalog.pgxc_secret;
 drop function if exists pg_catalog.pgxc_read_all, pg_catalog.pgxc_query_for, pg_catalog.pgxc_check_planning;
 delete from pg_catalog.pgxc_former_secret;`;

@@ -7,7 +7,7 @@ import type { Sql } from '../../engine/sql.ts';
 import { BY_INDEX, FIRST_USER_OID } from './definitions.sql.ts';
 import { OWN_STATEMENT } from './proofs.ts';
 import { FULL_VIEW } from './views.sql.ts';
-import { withoutTriggers } from '../../engine/event-triggers.ts';
+import { inBackground } from '../../engine/event-triggers.ts';
 
 /**
  * The guards raise assert_failure, because WHEN OTHERS does not catch that. A coordinator recognizes
@@ -49,38 +49,44 @@ begin
   return false;
 end $$;
 
-create or replace function pg_catalog.pgxc_arm_guards() returns void security definer
-${PLPGSQL} set session_replication_role = replica as $$
-begin
-  if ${IS_ARMED} then
-    return;
-  end if;
-  lock pgxc_former_secret in share update exclusive mode;
-  -- The context has more than the line of this function only if something has called the statement.
-  -- This one comes first, because the event trigger calls pgxc_arm_guards() again.
-  create or replace function pg_catalog.pgxc_check_reader(relation oid) returns bool immutable parallel safe language plpgsql as $check$
-  declare
-    context pg_catalog.text;
-  begin
-    get diagnostics context = pg_context;
-    return pg_catalog.strpos(context, E'\n') operator(pg_catalog.>) 0
-      and not pg_catalog.pgxc_reads_copy(relation, context) and pg_catalog.pgxc_refuse_code();
-  end $check$;
-  create or replace function pg_catalog.pgxc_check_caller() returns bool immutable parallel safe language plpgsql as $check$
-  declare
-    context pg_catalog.text;
-  begin
-    get diagnostics context = pg_context;
-    return pg_catalog.strpos(context, E'\n') operator(pg_catalog.>) 0 and pg_catalog.pgxc_refuse_code();
-  end $check$;
-end $$;
-
+-- These come first, because the event trigger of an earlier release may call pgxc_arm_guards() at once.
 do $$ begin
   if to_regproc('pgxc_check_caller') is null then
     create function pg_catalog.pgxc_check_caller() returns bool immutable parallel safe language internal as 'pg_is_in_recovery';
   end if;
   if to_regproc('pgxc_check_reader') is null then
     create function pg_catalog.pgxc_check_reader(relation oid) returns bool immutable parallel safe language internal as 'pg_is_in_recovery';
+  end if;
+end $$;
+
+create or replace function pg_catalog.pgxc_arm_guards() returns void security definer
+${PLPGSQL} set session_replication_role = replica as $$
+declare
+  changed int;
+begin
+  if ${IS_ARMED} then
+    return;
+  end if;
+  lock pgxc_former_secret in share update exclusive mode;
+  -- Unlike a query, this sees what was committed after the transaction's snapshot.
+  if pg_get_functiondef('pgxc_check_reader'::regproc) ~ 'pg_context' then
+    return;
+  end if;
+  -- CREATE OR REPLACE would wait for all open transactions that have created a table, and could deadlock.
+  -- The context has more than the line of the function only if something has called the statement.
+  with armed as (
+    update pg_proc set prolang = (select oid from pg_language where lanname = 'plpgsql'), procost = 100, prosrc = format($check$
+  declare
+    context pg_catalog.text;
+  begin
+    get diagnostics context = pg_context;
+    return pg_catalog.strpos(context, E'\n') operator(pg_catalog.>) 0 %s and pg_catalog.pgxc_refuse_code();
+  end $check$, case proname when 'pgxc_check_reader' then 'and not pg_catalog.pgxc_reads_copy(relation, context)' end)
+    where oid in ('pgxc_check_reader'::regproc, 'pgxc_check_caller'::regproc) returning tableoid, oid, prolang)
+  insert into pg_depend select tableoid, oid, 0, 'pg_language'::regclass, prolang, 0, 'n' from armed;
+  get diagnostics changed = row_count;
+  if changed < 2 then
+    raise serialization_failure using message = 'the database was set up after this transaction had begun', hint = 'Run the transaction again.';
   end if;
 end $$;
 
@@ -179,7 +185,7 @@ begin
   end if;
 end $$;
 
--- Within the script of an extension, a function that does not belong to it cannot be replaced.
+-- An extension may create its functions in pg_catalog, where pgxc_guard_functions() does not look.
 create or replace function pg_catalog.pgxc_guard_extension() returns event_trigger ${PLPGSQL} as $$
 begin
   perform pgxc_arm_guards();
@@ -213,9 +219,7 @@ export async function guardOldTables(datanode: Sql): Promise<void> {
     `select oid from pg_class c where ${NEEDS_GUARDS} and (not ${HAS_GUARDS} or ${LACKS_FULL_VIEW})`,
   );
   for (const { oid } of tables)
-    await datanode.query(
-      withoutTriggers(`set local lock_timeout = '500ms'; select pgxc_guard_table(${oid})`),
-    );
+    await datanode.query(inBackground(`select pgxc_guard_table(${oid})`));
 }
 
 /**

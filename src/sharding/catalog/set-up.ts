@@ -1,6 +1,6 @@
 /** Installs in a datanode's databases what the coordinators of the cluster's releases need. */
 import { lacking, type HostRelease } from '../../contract/release.ts';
-import { withoutTriggers } from '../../engine/event-triggers.ts';
+import { inBackground } from '../../engine/event-triggers.ts';
 import type { Sql } from '../../engine/sql.ts';
 import { SET_UP_DATANODE } from './datanode.sql.ts';
 import { DROP_EARLIER, SERVE_EARLIER } from './earlier.sql.ts';
@@ -36,12 +36,12 @@ export class DatanodeSetUp {
 
   /**
    * @param sql a superuser's session in the database with this OID
-   * @throws if a table stays locked. The next call continues.
+   * @throws if a table or function stays locked. The next call continues.
    */
   async run(sql: Sql, database: number): Promise<void> {
-    await sql.query(withoutTriggers(SET_UP_DATANODE + (this.#hasEarlier ? SERVE_EARLIER : '')));
+    await sql.query(inBackground(SET_UP_DATANODE + (this.#hasEarlier ? SERVE_EARLIER : '')));
     await guardOldTables(sql);
-    if (this.#hasEarlier === false) await sql.query(withoutTriggers(DROP_EARLIER));
+    if (this.#hasEarlier === false) await sql.query(inBackground(DROP_EARLIER));
     this.#servesEarlier.set(
       database,
       (await sql.query(`select where ${SERVES_EARLIER}`)).length > 0,

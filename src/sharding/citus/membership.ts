@@ -2,6 +2,7 @@
  * Makes the groups of a sharded cluster the nodes of Citus: the gtm becomes its coordinator, and the
  * datanodes become its workers. Citus keeps a separate list of nodes in each database.
  */
+import { SHORT_LOCK_WAITS } from '../../engine/lock-waits.ts';
 import type { Sql } from '../../engine/sql.ts';
 import { UNHINDERED } from '../../wire/own-settings.ts';
 import { CHANNEL } from '../catalog/definitions.sql.ts';
@@ -72,7 +73,7 @@ export async function register(
   listed: readonly string[],
 ): Promise<boolean> {
   const known = await within(gtm.connect(database), async (sql) => {
-    await sql.query(`${INSTALL}; ${SET_UP_CITUS_CATALOG}`, [], SLOW);
+    await sql.query(`${INSTALL}; ${SHORT_LOCK_WAITS}; ${SET_UP_CITUS_CATALOG}`, [], SLOW);
     return new Set(await registeredIn(sql));
   });
   // Clients can change definitions as soon as Citus knows the nodes. A new datanode gets what is marked.

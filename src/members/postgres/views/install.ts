@@ -1,5 +1,5 @@
 /** Installs pgorbit's status views in every database of a group. The primary's agent runs this. */
-import { withoutTriggers } from '../../../engine/event-triggers.ts';
+import { inBackground } from '../../../engine/event-triggers.ts';
 import { asOwn } from '../../../engine/own-transaction.ts';
 import type { Sql } from '../../../engine/sql.ts';
 import { PgorbitError } from '../../../system/errors.ts';
@@ -99,8 +99,8 @@ function complete({ objects }: Present): boolean {
  * @param known the OIDs of databases that need no check. This function updates the set, so pass the
  * same one each time.
  * @param group a gtm and a datanode also get the objects that coordinators need there
- * @returns the databases in which the installation failed: because no connection was possible, or
- * with `not-ours` because somebody else has a schema "pgorbit" there
+ * @returns the databases in which the installation failed: because no connection was possible,
+ * because a client holds a lock, or with `not-ours` because somebody else has a schema "pgorbit" there
  * @throws if the database `postgres` can't be connected to
  */
 export async function installViews(
@@ -131,10 +131,10 @@ export async function installViews(
       await within(connect(name), async (sql) => {
         await install(sql, name);
         if (isDatanode) await datanode.run(sql, oid);
-        if (group.sharding && !group.usesCitus) await sql.query(withoutTriggers(SET_UP_MOVES));
+        if (group.sharding && !group.usesCitus) await sql.query(inBackground(SET_UP_MOVES));
         if (group.sharding)
           await sql.query(
-            withoutTriggers((group.usesCitus ? SET_UP_GTM : SET_UP_CATALOG) + SET_UP_NODES),
+            inBackground((group.usesCitus ? SET_UP_GTM : SET_UP_CATALOG) + SET_UP_NODES),
           );
       });
       known.add(oid);
@@ -162,5 +162,5 @@ export async function install(sql: Sql, database: string): Promise<void> {
   }
   // Several statements in one simple query are one transaction ("Multiple Statements in a Simple
   // Query"), and run on one connection.
-  await sql.query(asOwn(withoutTriggers(installSql(present).join(';\n'))));
+  await sql.query(asOwn(inBackground(installSql(present).join(';\n'))));
 }

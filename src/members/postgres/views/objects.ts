@@ -240,9 +240,6 @@ export function installSql(present: Present): string[] {
     'set local session authorization default',
     'set local role none',
     'set local search_path = pg_catalog, pg_temp',
-    // If a long query is reading a view, the installation gives up. While it waited, all other
-    // readers of that view would wait behind it.
-    "set local lock_timeout = '1s'",
     // The installation can be repeated if a failover loses it, so it need not wait for the voters.
     'set local synchronous_commit = local',
     ...(has(SCHEMA) ? [] : [`create schema ${SCHEMA}`]),
