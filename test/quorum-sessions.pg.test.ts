@@ -97,9 +97,12 @@ describe.each(onVersion(18))(`a commit of PostgreSQL %i that waits`, (version) =
   };
 
   test('is invisible on the primary, is not ended by any timeout, and is acknowledged when a voter returns', async () => {
+    // The limits come last, because a busy machine can need longer for the INSERT itself.
     const { answer, warnings, pid } = await waiting(
       1,
-      "set statement_timeout = '200ms'; set lock_timeout = '200ms'; set idle_in_transaction_session_timeout = '200ms'",
+      'select 1',
+      `insert into kept values (1); set idle_in_transaction_session_timeout = '200ms';
+      set lock_timeout = '200ms'; set statement_timeout = '200ms'; select 1`,
     );
     await sleep(1000);
     expect(await waitsFor(pid)).toBe('SyncRep');

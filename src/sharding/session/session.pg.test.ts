@@ -15,6 +15,11 @@ const DATANODES = ['dn1', 'dn2'];
 const CONNECTIONS = 2;
 const BOB = { user: 'bob', password: 'bob' };
 const BLOCKED = 'update t set n = n + 1 where id = 1';
+/**
+ * A limit that ends sessions. The servers' timers cannot be skipped, so it has to be longer than a busy
+ * machine ever holds a process up. time-limits.test.ts checks the exact times.
+ */
+const SESSION_LIMIT = '10s';
 
 describeEngines(suiteVersions(18), (engine, version) => {
   let shards: TestShards;
@@ -272,29 +277,39 @@ describeEngines(suiteVersions(18), (engine, version) => {
 
   it('counts the wait for a connection towards statement_timeout', async () => {
     const session = await connect({ statement_timeout: 500 });
-    await session.query('select 1');
     await crowd();
     await expect(session.query('select 1')).rejects.toThrow('due to statement timeout');
   });
 
   it('ends a transaction for being idle only if it is idle on all nodes', async () => {
-    await admin.query("alter role bob set idle_in_transaction_session_timeout = '1s'");
-    const session = await connect();
-    await admin.query('alter role bob reset idle_in_transaction_session_timeout');
-    await session.query('begin; select pg_advisory_xact_lock(1); update t set n = n');
-    for (const until = performance.now() + 1_300; performance.now() < until; await sleep(10))
-      await session.query(BLOCKED);
-    expect(await value(session, 'show idle_in_transaction_session_timeout')).toBe('1s');
-    await session.query('update t set n = n');
-    expect(await ending(session)).toBe('25P03');
-    await admin.query(BLOCKED);
+    const limit = 'idle_in_transaction_session_timeout';
+    await admin.query(`alter role bob set ${limit} = '${SESSION_LIMIT}'`);
+    const [busy, idle] = [await connect(), await connect()];
+    await admin.query(`alter role bob reset ${limit}`);
+    await busy.query('begin; select pg_advisory_xact_lock(1)');
+    await busy.query('insert into t select generate_series(21, 40), 0');
+    // From here on, `busy` uses only one datanode, and does so for longer than `idle` may pause.
+    let code: unknown = null;
+    void ending(idle).then((one) => (code = one));
+    await idle.query('begin; select pg_advisory_xact_lock(2)');
+    await idle.query('update t set n = n where id = 2');
+    for (; code === null; await sleep(100)) await busy.query(BLOCKED);
+    expect(code).toBe('25P03');
+    expect(await value(busy, `show ${limit}`)).toBe(SESSION_LIMIT);
+    expect(await value(busy, 'select count(*)::int from t')).toBe(40);
+    await admin.query('update t set n = n where id = 2');
   });
 
   it('ends sessions for the limits that they set themselves', async () => {
     const limits = [
-      ["set idle_session_timeout = '500ms'", '57P05'],
-      [`begin; ${BLOCKED}; set local idle_in_transaction_session_timeout = '500ms'`, '25P03'],
-      ...(version >= 17 ? [["set transaction_timeout = '1s'; commit; begin", '25P04']] : []),
+      [`set idle_session_timeout = '${SESSION_LIMIT}'`, '57P05'],
+      [
+        `begin; ${BLOCKED}; set local idle_in_transaction_session_timeout = '${SESSION_LIMIT}'`,
+        '25P03',
+      ],
+      ...(version >= 17
+        ? [[`set transaction_timeout = '${SESSION_LIMIT}'; commit; begin`, '25P04']]
+        : []),
     ];
     await Promise.all(
       limits.map(async ([sql, code]) => {
