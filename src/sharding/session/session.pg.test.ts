@@ -16,10 +16,10 @@ const CONNECTIONS = 2;
 const BOB = { user: 'bob', password: 'bob' };
 const BLOCKED = 'update t set n = n + 1 where id = 1';
 /**
- * A limit that ends sessions. The servers' timers cannot be skipped, so it has to be longer than a busy
- * machine ever holds a process up. time-limits.test.ts checks the exact times.
+ * A timeout that must not expire by accident. The servers' timers cannot be skipped, so it is longer
+ * than the pauses of a busy machine. time-limits.test.ts checks the exact times.
  */
-const SESSION_LIMIT = '10s';
+const TIMEOUT = '10s';
 
 describeEngines(suiteVersions(18), (engine, version) => {
   let shards: TestShards;
@@ -276,39 +276,38 @@ describeEngines(suiteVersions(18), (engine, version) => {
   });
 
   it('counts the wait for a connection towards statement_timeout', async () => {
-    const session = await connect({ statement_timeout: 500 });
+    const session = await connect({ options: `-c statement_timeout=${TIMEOUT}` });
+    await session.query('select 1');
     await crowd();
     await expect(session.query('select 1')).rejects.toThrow('due to statement timeout');
   });
 
   it('ends a transaction for being idle only if it is idle on all nodes', async () => {
     const limit = 'idle_in_transaction_session_timeout';
-    await admin.query(`alter role bob set ${limit} = '${SESSION_LIMIT}'`);
+    await admin.query(`alter role bob set ${limit} = '${TIMEOUT}'`);
     const [busy, idle] = [await connect(), await connect()];
     await admin.query(`alter role bob reset ${limit}`);
     await busy.query('begin; select pg_advisory_xact_lock(1)');
     await busy.query('insert into t select generate_series(21, 40), 0');
-    // From here on, `busy` uses only one datanode, and does so for longer than `idle` may pause.
+    // `busy` now uses only one datanode until `idle`, which begins later, has timed out.
     let code: unknown = null;
     void ending(idle).then((one) => (code = one));
     await idle.query('begin; select pg_advisory_xact_lock(2)');
-    await idle.query('update t set n = n where id = 2');
+    await idle.query('insert into t select generate_series(41, 60), 0');
     for (; code === null; await sleep(100)) await busy.query(BLOCKED);
     expect(code).toBe('25P03');
-    expect(await value(busy, `show ${limit}`)).toBe(SESSION_LIMIT);
+    expect(await value(busy, `show ${limit}`)).toBe(TIMEOUT);
     expect(await value(busy, 'select count(*)::int from t')).toBe(40);
-    await admin.query('update t set n = n where id = 2');
+    // This would wait if `idle` still had its rows on any datanode.
+    await admin.query('begin; insert into t select generate_series(41, 60), 0; rollback');
   });
 
   it('ends sessions for the limits that they set themselves', async () => {
     const limits = [
-      [`set idle_session_timeout = '${SESSION_LIMIT}'`, '57P05'],
-      [
-        `begin; ${BLOCKED}; set local idle_in_transaction_session_timeout = '${SESSION_LIMIT}'`,
-        '25P03',
-      ],
+      [`set idle_session_timeout = '${TIMEOUT}'`, '57P05'],
+      [`begin; ${BLOCKED}; set local idle_in_transaction_session_timeout = '${TIMEOUT}'`, '25P03'],
       ...(version >= 17
-        ? [[`set transaction_timeout = '${SESSION_LIMIT}'; commit; begin`, '25P04']]
+        ? [[`set transaction_timeout = '${TIMEOUT}'; commit; begin`, '25P04']]
         : []),
     ];
     await Promise.all(
