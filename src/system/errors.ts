@@ -68,8 +68,9 @@ export type ErrorCode = keyof typeof ERROR_CODES;
 /**
  * What a program has to know about an error, where its code does not say it. `bad-data`: the
  * member's data are at fault. `no-leader`: an agent answers, but knows of no leading agent.
+ * `always-triggers`: a merge needs a choice for the triggers in `subject`.
  */
-export type ErrorReason = 'bad-data' | 'no-leader';
+export type ErrorReason = 'bad-data' | 'no-leader' | 'always-triggers';
 
 /** The form in which errors are sent between processes and appear in `--json` output. */
 export interface ErrorReport {

@@ -243,8 +243,11 @@ export class Merger {
         ...described.get(target.oid)!,
         ...(sequences.length > 0 && { sequences }),
       });
-      requireChoice(target, writesOf(changes.at(-1)!, false), this.#options.alwaysTriggers);
     }
+    requireChoice(
+      merge.targets.map((target, at) => [target, writesOf(changes[at]!, false)]),
+      this.#options.alwaysTriggers,
+    );
     const kept = merge.targets.flatMap(({ deltas }) =>
       deltas.flatMap(({ written }) => written?.from ?? []),
     );
@@ -353,7 +356,7 @@ export class Merger {
     const [off, on] = pausing(table, (hook) => alwaysTriggers !== 'fire' || !isAlwaysTrigger(hook));
     const change = async (reinserted: string[]): Promise<void> => {
       const rows = writesOf(counts, reinserted.length > 0);
-      requireChoice(table, rows, alwaysTriggers);
+      requireChoice([[table, rows]], alwaysTriggers);
       for (const sql of changesOf(table, reinserted))
         if (rows[sql.slice(0, 6) as keyof typeof rows] > 0)
           await runAsOwner(primary, merge, { table, sql });

@@ -21,28 +21,41 @@ export function firedBy({ members }: Target, statements: readonly string[]): Hoo
     .filter(({ events }) => events.some((one) => mayMove || statements.includes(one)));
 }
 
+const namesOf = (triggers: readonly Hook[]): string[] => [
+  ...new Set(triggers.map(({ name }) => name)),
+];
+
 export function titleOf(target: Target, triggers: readonly Hook[]): string {
-  const names = [...new Set(triggers.map(({ name }) => name))];
+  const names = namesOf(triggers);
   return `${target.name} has the ENABLE ALWAYS trigger${names.length > 1 ? 's' : ''} ${names.join(', ')}`;
 }
 
-/** @throws `unsafe` */
+/** The choice holds for all tables, so the triggers of all are named. @throws `unsafe` */
 export function requireChoice(
-  target: Target,
-  writes: Writes,
+  tables: readonly [Target, Writes][],
   choice: AlwaysTriggers | undefined,
 ): void {
-  const statements = Object.entries(writes).flatMap(([name, rows]) => (rows > 0 ? name : []));
-  const fired = firedBy(target, statements);
-  const unsafe = fired.filter(({ isUnsafe }) => isUnsafe);
-  if (choice === undefined && fired.length > 0)
-    throw new PgorbitError('unsafe', `nothing was merged: ${titleOf(target, fired)}`, {
+  const firing = tables.flatMap(([target, writes]) => {
+    const statements = Object.entries(writes).flatMap(([name, rows]) => (rows > 0 ? name : []));
+    const fired = firedBy(target, statements).filter(
+      ({ isUnsafe }) => isUnsafe || choice !== 'fire',
+    );
+    return fired.length > 0 ? { target, fired } : [];
+  });
+  if (firing.length === 0) return;
+  const title = firing.map(({ target, fired }) => titleOf(target, fired)).join('; ');
+  if (choice === undefined)
+    throw new PgorbitError('unsafe', `nothing was merged: ${title}`, {
+      reason: 'always-triggers',
+      subject: firing
+        .map(({ target, fired }) => `${target.name}: ${namesOf(fired).join(', ')}`)
+        .join('; '),
       hint: "a trigger that copies changes elsewhere, as pg_repack's does, needs `pgorbit undo ID --merge --always-triggers fire`. With `--always-triggers skip` it is disabled like the others",
     });
-  if (choice === 'fire' && unsafe.length > 0)
+  if (choice === 'fire')
     throw new PgorbitError(
       'unsafe',
-      `nothing was merged: ${titleOf(target, unsafe)}, which would run an ordinary role's code as a superuser`,
+      `nothing was merged: ${title}, which would run an ordinary role's code as a superuser`,
       { hint: 'give the table to an ordinary role, or use --always-triggers skip' },
     );
 }
