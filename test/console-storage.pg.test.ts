@@ -151,16 +151,35 @@ test('another search finds deleted rows, which are counted and then merged', asy
     'create table stock (id int primary key)',
     'insert into stock select generate_series(1, 1500)',
     'delete from stock where id > 300',
+    'create table copies (id int)',
+    `create function copying() returns trigger language plpgsql
+      as 'begin insert into public.copies values (new.id); return null; end'`,
+    'create trigger copying after insert on stock for each row execute function copying()',
+    'alter table stock enable always trigger copying',
   );
   await page.getByRole('button', { name: 'Search again' }).click();
   const row = page.locator('.mistakes li', { hasText: /DELETE public.stock · 1\s200 rows/ });
+  await row.waitFor();
+  await page.keyboard.press('/');
+  await page.getByRole('combobox', { name: 'Go to or do' }).fill('undo');
+  await page.getByRole('option', { name: 'Undo a mistake' }).click();
+  await page
+    .locator('.acts')
+    .getByRole('status')
+    .filter({ hasText: 'found', hasNotText: 'Searching' })
+    .waitFor();
   await row.getByRole('button').click();
   const dialog = page.locator('.act-dialog');
   expect(await carryOut(dialog)).toContain('The former rows of public.stock');
+  expect(await dialog.innerText()).toContain('Step 1 of 2');
+  expect(await dialog.locator('.button.main').allInnerTexts()).toEqual(['Merge the rows…']);
   expect(await accessibilityFaults(page)).toEqual([]);
   const [compare] = await dialog.locator('.undone .command code').allInnerTexts();
   expect(await runAt(uri, compare!)).toHaveLength(1200);
   await dialog.getByRole('button', { name: 'Merge the rows…' }).click();
+  await dialog.getByText('public.stock: copying').waitFor();
+  expect(await dialog.locator('.button.main, .undo-triggers [aria-pressed=true]').count()).toBe(0);
+  await dialog.getByRole('button', { name: 'Fire them' }).click();
   await dialog
     .locator('.undo-plan')
     .getByText(/insert 1\s200 · update 0/)
@@ -168,7 +187,9 @@ test('another search finds deleted rows, which are counted and then merged', asy
   expect(await accessibilityFaults(page)).toEqual([]);
   expect(await carryOut(dialog)).toContain('DROP TABLE public.stock_before_');
   expect(await runAt(uri, 'select count(*)::int from stock')).toEqual([[1500]]);
+  expect(await runAt(uri, 'select count(*)::int from copies')).toEqual([[1200]]);
   await dialog.getByRole('button', { name: 'Done' }).click();
+  await openView(page, 'storage');
 }, 400_000);
 
 test('offers a branch of the chosen moment, and fits a phone', async () => {

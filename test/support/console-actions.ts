@@ -15,7 +15,8 @@ const POLL = { ...LONG, interval: 200 };
  */
 export async function start(panel: Locator): Promise<void> {
   const outcome = panel.locator('.act-outcome');
-  const button = panel.locator('.button.main, .button.danger').filter({ hasNotText: /^Done$/ });
+  // The buttons below an outcome lead away from it.
+  const button = panel.locator(':is(.button.main, .button.danger):not(.act-outcome ~ * *)');
   await vi.waitUntil(async () => {
     if ((await outcome.count()) === 0)
       await button.click({ timeout: 5_000 }).catch(() => undefined);
@@ -26,7 +27,7 @@ export async function start(panel: Locator): Promise<void> {
 /** Starts the action, and returns what the panel says when it has ended. */
 export async function carryOut(panel: Locator): Promise<string> {
   await start(panel);
-  await panel.getByText(/Done in|Failed after/).waitFor(LONG);
+  await panel.getByText(/Done in|Failed after|Step 1 of 2|Partly undone/).waitFor(LONG);
   return panel.innerText();
 }
 

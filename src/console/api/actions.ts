@@ -83,6 +83,8 @@ export interface Run {
   undone?: Undone;
   /** Likewise that of a merge, which has the keys of conflicts. */
   merged?: Merged;
+  /** What an undo that is `done` has left: its merge, skipped conflicts, or what could not come back. */
+  left?: 'merge' | 'conflicts' | 'missing';
 }
 
 /** The actions that make sense for a member in its present role. Their previews may still refuse. */
@@ -113,6 +115,20 @@ const successorsIn = ({ members, primary }: GroupStatus): MemberStatus[] =>
       promote !== false &&
       stoppedSince === undefined,
   );
+
+/** Whether the page offers to look for a mistake. A sharded cluster refuses every undo. */
+export const offersUndo = ({ groups }: StatusDocument): boolean =>
+  groups.every(({ sharding }) => sharding === undefined);
+
+/** Whether a run is a step of the undo of this mistake, and has succeeded. */
+export const isStepOf = (
+  { request, state }: Run,
+  { id, group }: Pick<RequestOf<'undo'>, 'id' | 'group'>,
+): boolean =>
+  state === 'done' &&
+  request.kind === 'undo' &&
+  request.id === id &&
+  (request.group ?? group) === group;
 
 /** All actions that make sense now, except those on existing branches and on mistakes. */
 export function actionsOf({ groups, paused }: StatusDocument): ActionRequest[] {

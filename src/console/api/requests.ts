@@ -5,6 +5,7 @@
 import * as z from 'zod';
 import { NAME, NAME_RULE } from '../../manifest/names.ts';
 import { LONGEST_TTL_S } from '../../model/branch.ts';
+import { ALWAYS_TRIGGERS } from '../../model/undo.ts';
 
 export const name = z.string().regex(NAME, `a name is ${NAME_RULE}`);
 const optional = name.exactOptional();
@@ -37,12 +38,18 @@ export const ACTION = z.discriminatedUnion('kind', [
     ttlSeconds: z.int().min(1).max(LONGEST_TTL_S).exactOptional(),
   }),
   z.strictObject({ kind: z.enum(['branch-reset', 'branch-remove']), name, host: optional }),
-  z.strictObject({
-    kind: z.literal('undo'),
-    group,
-    id: z.string().regex(/^\d{1,9}-[\dA-F]{1,16}$/, 'an ID is written as 1-3000A28'),
-    merge: z.enum(['all', 'rest']).optional(),
-  }),
+  z
+    .strictObject({
+      kind: z.literal('undo'),
+      group,
+      id: z.string().regex(/^\d{1,9}-[\dA-F]{1,16}$/, 'an ID is written as 1-3000A28'),
+      merge: z.enum(['all', 'rest']).optional(),
+      alwaysTriggers: z.enum(ALWAYS_TRIGGERS).optional(),
+    })
+    .refine(
+      ({ merge, alwaysTriggers }) => merge !== undefined || alwaysTriggers === undefined,
+      'alwaysTriggers needs merge',
+    ),
 ]);
 
 export const ORDER = z.strictObject({

@@ -53,8 +53,10 @@ export function groupLink(group: string | null, view: ViewId, ...args: string[])
   return `#${path}${group === null ? '' : `?group=${encodeURIComponent(group)}`}`;
 }
 
+/** Going to the present address opens again what it names. */
 export function go(address: string): void {
-  location.hash = address;
+  if (location.hash === address) route.value = parseRoute(address, route.peek().group);
+  else location.hash = address;
 }
 
 export function followAddress(): void {

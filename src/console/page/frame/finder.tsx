@@ -2,12 +2,13 @@
 import { signal } from '@preact/signals';
 import type { JSX } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { actionsOf } from '../../api/actions.ts';
+import { actionsOf, offersUndo } from '../../api/actions.ts';
 import { roleName } from '../common/marks.tsx';
 import { go, groupLink, link } from '../route.ts';
 import { live, session } from '../state.ts';
 import { openAction } from '../views/actions/dialog.tsx';
 import { actionName } from '../views/actions/names.ts';
+import { rowTexts } from '../views/actions/rows.ts';
 import { t } from './texts.ts';
 import { listed } from './views.ts';
 
@@ -23,7 +24,7 @@ interface Entry {
   name: string;
   /** What it is. */
   note: string;
-  /** Its name on the command line, by which it is found too. */
+  /** Other words by which it is found, such as its name on the command line. */
   command?: string;
   open: () => void;
 }
@@ -31,6 +32,7 @@ interface Entry {
 function entries(): Entry[] {
   const groups = live.value?.status.groups ?? [];
   const several = groups.length > 1;
+  const [undo, undoText] = rowTexts().rows.undo;
   return [
     ...listed.value.map(({ id, title }) => ({
       name: title(),
@@ -50,6 +52,16 @@ function entries(): Entry[] {
       })),
     ),
     ...actions(several),
+    ...(live.value && offersUndo(live.value.status)
+      ? [
+          {
+            name: undo,
+            note: t().action,
+            command: `undo ${undoText}`,
+            open: () => go(link('actions', 'undo')),
+          },
+        ]
+      : []),
   ];
 }
 

@@ -4,7 +4,13 @@ import type { Progress } from '../../../common/control.ts';
 import { conflictRefusal } from '../../../decide/cluster/undo.ts';
 import type { Merged, Undone } from '../../../model/mistake.ts';
 import { PgorbitError, toReport } from '../../../system/errors.ts';
-import type { ActionRequest, Order, Run, RunStep } from '../../api/actions.ts';
+import {
+  isStepOf,
+  type ActionRequest,
+  type Order,
+  type Run,
+  type RunStep,
+} from '../../api/actions.ts';
 
 const ENDED_KEPT = 20;
 const MOST_RUNNING = 8;
@@ -87,11 +93,22 @@ export class Runs {
         if (request.kind === 'undo' && request.merge) run.merged = result as Merged;
         else if (request.kind === 'undo') run.undone = result as Undone;
         end(run.merged?.merged === false ? conflictRefusal(run.merged).toReport() : null);
+        const left = leftBy(run, this.#runs);
+        if (left !== undefined) run.left = left;
       },
       (error: unknown) => end(toReport(error)),
     );
     return run;
   }
+}
+
+/** A merge does not make up for what its first step, which is among `runs`, could not bring back. */
+function leftBy({ request, state, undone, merged }: Run, runs: readonly Run[]): Run['left'] {
+  if (request.kind !== 'undo' || state !== 'done') return undefined;
+  if (undone?.merge || undone?.beside.length) return 'merge';
+  if (merged?.conflictTables.length) return 'conflicts';
+  const first = runs.find((one) => one.undone && isStepOf(one, request));
+  return first?.undone?.missing.length ? 'missing' : undefined;
 }
 
 const since = (began: number): number => Math.round(performance.now() - began);

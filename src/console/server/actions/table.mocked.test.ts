@@ -134,6 +134,8 @@ it.each([
   { kind: 'branch-create', at: '2026-11-21T11:30:00' },
   { kind: 'undo', id: '--yes' },
   { kind: 'undo', id: '1-3000A28', tables: ['orders'] },
+  { kind: 'undo', id: '1-3000A28', alwaysTriggers: 'fire' },
+  { kind: 'undo', id: '1-3000A28', merge: 'all', alwaysTriggers: 'on' },
   { kind: 'sql' },
 ])('refuses %j', (request) => {
   expect(ACTION.safeParse(request).success).toBe(false);

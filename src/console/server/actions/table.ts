@@ -126,11 +126,12 @@ const ACTIONS: { [K in ActionKind]: Action<RequestOf<K>> } = {
     run: (control, { kind: _kind, ...which }) => removeBranch(control, which),
   },
   undo: {
-    words: ({ id, group, merge }) => [
+    words: ({ id, group, merge, alwaysTriggers }) => [
       'undo',
       id,
       merge && '--merge',
       merge === 'rest' ? '--skip-conflicts' : undefined,
+      ...option('--always-triggers', alwaysTriggers),
       ...option('--group', group),
     ],
     run: undoFound,

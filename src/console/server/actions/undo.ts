@@ -16,7 +16,8 @@ const COUNT_KEPT_MS = 60_000;
 
 const counts = new Map<string, Promise<TableChanges[]>>();
 
-const keyOf = ({ group, mistake }: UndoPlan): string => `${group} ${mistake.id}`;
+const keyOf = ({ group, mistake, alwaysTriggers }: UndoPlan): string =>
+  `${group} ${mistake.id} ${alwaysTriggers}`;
 
 /** A preview is repeated every few seconds, so it reads no WAL, and takes what a search has found. */
 export async function prepareFound(
@@ -64,7 +65,5 @@ export async function undoFound(
 ): Promise<Undone | Merged> {
   const plan = await prepareFound(control, request);
   if (request.merge === undefined) return carryOutUndo(control, plan);
-  return mergeUndo(control, plan, request.merge === 'rest').finally(() =>
-    counts.delete(keyOf(plan)),
-  );
+  return mergeUndo(control, plan, request.merge === 'rest').finally(() => counts.clear());
 }

@@ -1,4 +1,8 @@
 import { afterAll, expect, it, vi } from 'vitest';
+import type { Target } from '../../../engine/undo/merge/model.ts';
+import { requireChoice } from '../../../engine/undo/merge/triggers.ts';
+import type { UndoPlan } from '../../../control/undo/undo.ts';
+import type { Run } from '../../api/actions.ts';
 import { TestConsole } from '../testing/test-console.ts';
 
 const { undo, mistake } = vi.hoisted(() => {
@@ -10,12 +14,15 @@ const { undo, mistake } = vi.hoisted(() => {
         mistakes: [found],
         warnings: [],
       })),
-      prepareUndo: vi.fn<() => Promise<object>>(async () => ({
+      prepareUndo: vi.fn<(control: unknown, wanted: object) => Promise<object>>(async () => ({
         host: 'h1',
         mistake: found,
         steps: ['it returns'],
       })),
+      countMerge: vi.fn<(control: unknown, plan: UndoPlan) => Promise<object>>(),
+      mergeUndo: vi.fn<() => Promise<object>>(),
       carryOutUndo: vi.fn<() => Promise<object>>(async () => ({
+        beside: [],
         missing: [{ name: 'key', reason: 'a secret row' }],
       })),
     },
@@ -73,8 +80,50 @@ it('lets a viewer search and preview, and only an operator bring back and see th
   await ask('operator', 'actions/run', order);
   await expect
     .poll(() => ask('viewer', 'actions/runs'))
-    .toMatchObject({ runs: [{ state: 'done' }] });
+    .toMatchObject({ runs: [{ state: 'done', left: 'missing' }] });
   expect(JSON.stringify(await ask('operator', 'actions/runs'))).toContain('a secret row');
   expect(JSON.stringify(await ask('viewer', 'actions/runs'))).not.toContain('a secret row');
   expect(undo.searchMistakes).toHaveBeenCalledOnce();
+});
+
+const UNDO = { kind: 'undo', id: mistake.id };
+
+it('names the ALWAYS triggers of all tables, and makes no choice for them', async () => {
+  const hooks = [{ name: 'copying', kind: 'TRIGGER', isAlways: true, events: ['INSERT'] }];
+  const tables = ['a', 'b'].map((name) => ({ name, members: [{ hooks }] }) as unknown as Target);
+  undo.prepareUndo.mockImplementation(async (_, wanted) => ({ ...wanted, mistake, backup: null }));
+  undo.countMerge.mockImplementation(async (_, { alwaysTriggers }) => {
+    requireChoice(
+      tables.map((one) => [one, { INSERT: 1, UPDATE: 0, DELETE: 0 }]),
+      alwaysTriggers,
+    );
+    return { changes: [] };
+  });
+  const request = { ...UNDO, merge: 'all' };
+  for (const alwaysTriggers of ['fire', 'skip'])
+    expect(await ask('operator', 'actions/preview', { ...request, alwaysTriggers })).toMatchObject({
+      command: `pgorbit undo 1-3000A28 --merge --always-triggers ${alwaysTriggers}`,
+      order: { request: { alwaysTriggers } },
+    });
+  expect(await ask('operator', 'actions/preview', request)).toMatchObject({
+    refusal: { reason: 'always-triggers', subject: 'a: copying; b: copying' },
+  });
+});
+
+it('tells even a viewer what each step has left', async () => {
+  const leftBy = async (result: object): Promise<Run['left']> => {
+    const merge = 'merged' in result && { merge: 'rest', alwaysTriggers: 'skip' };
+    (merge ? undo.mergeUndo : undo.carryOutUndo).mockResolvedValueOnce(result);
+    const { order } = await ask('operator', 'actions/preview', { ...UNDO, ...merge });
+    const { id } = await ask('operator', 'actions/run', order);
+    const [run] = (await ask('viewer', 'actions/runs'))['runs'] as Run[];
+    expect(run).toMatchObject({ id, state: 'done' });
+    return run!.left;
+  };
+  expect(await leftBy({ beside: [], missing: [] })).toBeUndefined();
+  expect(await leftBy({ beside: [{}], missing: [] })).toBe('merge');
+  expect(await leftBy({ merged: true, conflictTables: ['keys'] })).toBe('conflicts');
+  expect(await leftBy({ merged: true, conflictTables: [] })).toBeUndefined();
+  expect(await leftBy({ beside: [{}], missing: [{}] })).toBe('merge');
+  expect(await leftBy({ merged: true, conflictTables: [] })).toBe('missing');
 });

@@ -1,17 +1,19 @@
 /** The view of actions. `#actions/KIND` opens one. */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import type { ActionRequest, Run } from '../../../api/actions.ts';
+import { offersUndo, type ActionRequest, type Run } from '../../../api/actions.ts';
 import { StateMark } from '../../common/marks.tsx';
 import { Command, Section, Sentence } from '../../common/parts.tsx';
 import { clock, day, duration, zone } from '../../format.ts';
 import { texts } from '../../texts.ts';
+import { MistakeList } from '../storage/mistakes.tsx';
+import { useMistakes } from '../storage/use-mistakes.ts';
 import type { View, ViewProps } from '../view.ts';
 import { actionName } from './names.ts';
 import { offersOf } from './options.tsx';
 import { ActionPanel, words } from './panel.tsx';
 import { COSTS, rowTexts, type RowKind } from './rows.ts';
-import { ownRuns, RUN_LEVELS, Steps, useRuns } from './run.tsx';
+import { levelOf, ownRuns, Steps, useRuns } from './run.tsx';
 import { mayOperate, whyOff } from './standing.ts';
 
 const t = texts({
@@ -22,7 +24,14 @@ const t = texts({
     wait: 'Actions wait',
     running: (what: string) => `In progress: ${what}`,
     recent: 'Started in this console',
-    states: { running: 'runs', done: 'done', failed: 'failed' },
+    states: {
+      running: 'runs',
+      done: 'done',
+      failed: 'failed',
+      merge: 'step 1 of 2',
+      conflicts: 'conflicts left',
+      missing: 'partly undone',
+    },
   },
   zh: {
     title: '操作',
@@ -31,7 +40,14 @@ const t = texts({
     wait: '操作需要等待',
     running: (what) => `进行中：${what}`,
     recent: '从本控制台发起的操作',
-    states: { running: '进行中', done: '已完成', failed: '失败' },
+    states: {
+      running: '进行中',
+      done: '已完成',
+      failed: '失败',
+      merge: '第 1 步，共 2 步',
+      conflicts: '仍有冲突',
+      missing: '仅部分撤销',
+    },
   },
 });
 
@@ -47,18 +63,34 @@ function headOf({ live, group }: ViewProps, runs: readonly Run[]): { head: strin
   return { head: t().title, text: mayOperate() ? t().calm : words().viewer };
 }
 
-interface RowProps extends Pick<ViewProps, 'live'> {
+/** An undo begins with the choice of a mistake. */
+function Mistakes({ group }: { group: string }): JSX.Element {
+  const searching = useMistakes(group);
+  return (
+    <div class="act-panel">
+      <MistakeList
+        group={group}
+        searching={searching}
+        mistakes={searching.found?.mistakes ?? []}
+        picked={null}
+        onPick={() => undefined}
+      />
+    </div>
+  );
+}
+
+interface RowProps extends Pick<ViewProps, 'live' | 'group'> {
   kind: RowKind;
   offer: ActionRequest | undefined;
   isOpen: boolean;
   setOpen: (isOpen: boolean) => void;
 }
 
-function Row({ live, kind, offer, isOpen, setOpen }: RowProps): JSX.Element | null {
+function Row({ live, group, kind, offer, isOpen, setOpen }: RowProps): JSX.Element | null {
   // An open row stays when its action has made itself unnecessary.
   const last = useRef(offer);
   const request = (last.current = offer ?? (isOpen ? last.current : undefined));
-  if (request === undefined) return null;
+  if (kind === 'undo' ? !offersUndo(live.status) : request === undefined) return null;
   const [title, text] = rowTexts().rows[kind];
   const cost = COSTS[kind];
   return (
@@ -74,7 +106,8 @@ function Row({ live, kind, offer, isOpen, setOpen }: RowProps): JSX.Element | nu
           {cost === 'deletes' && <StateMark level="warn" />} {rowTexts().costs[cost]}
         </span>
       </summary>
-      {isOpen && <ActionPanel live={live} request={request} />}
+      {isOpen &&
+        (request ? <ActionPanel live={live} request={request} /> : <Mistakes group={group.name} />)}
     </details>
   );
 }
@@ -89,11 +122,11 @@ function Recent({ run }: { run: Run }): JSX.Element {
           {day(startedAt)} {clock(startedAt)}
         </span>
         <span>
-          <StateMark level={RUN_LEVELS[state]} /> {actionName(request)}
+          <StateMark level={levelOf(run)} /> {actionName(request)}
           {'group' in request && ` · ${request.group}`}
         </span>
         <span class="small">
-          {t().states[state]}
+          {t().states[run.left ?? state]}
           {ms !== null && ` · ${duration(ms)}`}
         </span>
       </summary>
@@ -106,14 +139,10 @@ function Recent({ run }: { run: Run }): JSX.Element {
 }
 
 function Page(props: ViewProps): JSX.Element {
-  const {
-    live,
-    group,
-    args: [named],
-  } = props;
+  const { live, group, args } = props;
   const runs = useRuns();
-  const [open, setOpen] = useState(named);
-  useEffect(() => setOpen(named), [named]);
+  const [open, setOpen] = useState(args[0]);
+  useEffect(() => setOpen(args[0]), [args]);
   const offerOf = (kind: RowKind): ActionRequest | undefined => {
     const offers = offersOf(live.status, group, kind);
     // The harmless choice comes first: the cluster's own for a switchover, and a replica otherwise.
@@ -129,6 +158,7 @@ function Page(props: ViewProps): JSX.Element {
           <Row
             key={`${group.name}/${kind}`}
             live={live}
+            group={group}
             kind={kind}
             offer={offerOf(kind)}
             isOpen={open === kind}

@@ -353,16 +353,22 @@ function chinese(): Wording {
   };
 }
 
-const mergeInEnglish = (): Lines<Line> => ({
+const mergeInEnglish = (fires: boolean): Lines<Line> => ({
   what: ['What this transaction did to the rows is reversed. What others have done since stays.'],
-  clients: ['Writers of these tables wait until the merge has committed. No trigger fires.'],
+  clients: [
+    'Writers of these tables wait until the merge has committed.',
+    fires ? 'Only the triggers that are enabled ALWAYS fire.' : 'No trigger fires.',
+  ],
   takes: ['Until the rows are compared and written.'],
   back: ['What it overwrites or deletes is kept in private tables.'],
 });
 
-const mergeInChinese = (): Lines<Line> => ({
+const mergeInChinese = (fires: boolean): Lines<Line> => ({
   what: ['撤销该事务对各行所做的改动，此后其他事务的改动保持不变。'],
-  clients: ['合并提交之前，对这些表的写入需要等待。合并不会触发触发器。'],
+  clients: [
+    '合并提交之前，对这些表的写入需要等待。',
+    fires ? '只有设为 ALWAYS 的触发器会执行。' : '合并不会触发触发器。',
+  ],
   takes: ['取决于比较和写入各行所需的时间。'],
   back: ['被覆盖或删除的行保存在私有表中。'],
 });
@@ -396,7 +402,7 @@ function factsOf(request: ActionRequest, effect: Effect): Facts {
 export function linesOf(request: ActionRequest, effect: Effect): Lines<string> {
   const { what, clients, takes, back } =
     request.kind === 'undo' && request.merge
-      ? t().merge()
+      ? t().merge(request.alwaysTriggers === 'fire')
       : t()[request.kind](factsOf(request, effect));
   const join = (line: Line): string => line.filter(Boolean).join(t().gap);
   return { what: join(what), clients: join(clients), takes: join(takes), back: join(back) };

@@ -28,6 +28,12 @@ const t = texts({
     conflicts: 'At a conflict',
     stop: 'Change nothing',
     skip: 'Merge the rest',
+    always: 'These triggers are enabled ALWAYS. Choose what the merge does with all of them:',
+    advice:
+      'A trigger that copies changes elsewhere, as pg_repack’s does, must fire, or the rows can be lost there. It runs as the table’s owner. Skip triggers whose effects must not happen twice.',
+    triggers: 'Triggers',
+    fire: 'Fire them',
+    disable: 'Skip them',
   },
   zh: {
     to: '新主库',
@@ -49,6 +55,12 @@ const t = texts({
     conflicts: '遇到冲突时',
     stop: '不做任何改动',
     skip: '合并其余部分',
+    always: '以下触发器设为 ALWAYS，请选择合并时如何处理（对它们全部生效）：',
+    advice:
+      '把变更同步到别处的触发器（如 pg_repack 的）必须触发，否则目标端可能丢失这些行；触发时以表属主的权限执行。如果触发器的效果不能重复发生，请选择跳过。',
+    triggers: '触发器',
+    fire: '照常触发',
+    disable: '跳过',
   },
 });
 
@@ -62,6 +74,8 @@ interface Props<Request = ActionRequest> {
   request: Request;
   /** The request with what the cluster has chosen for it. */
   chosen: ActionRequest | undefined;
+  /** The triggers for which a merge has demanded a choice. */
+  triggers: string | undefined;
   /** Changes fields of the request. Undefined removes one. */
   change: (fields: Record<string, string | number | boolean | undefined>) => void;
 }
@@ -182,7 +196,7 @@ function BranchOptions({
 }
 
 export function Options(props: Props): JSX.Element | null {
-  const { status, group, request, chosen, change } = props;
+  const { status, group, request, chosen, triggers, change } = props;
   switch (request.kind) {
     case 'switchover': {
       const value = request.to ?? (chosen?.kind === 'switchover' ? chosen.to : undefined);
@@ -252,15 +266,33 @@ export function Options(props: Props): JSX.Element | null {
       );
     case 'undo':
       return request.merge === undefined ? null : (
-        <Pick
-          label={t().conflicts}
-          options={[
-            ['all', t().stop],
-            ['rest', t().skip],
-          ]}
-          value={request.merge}
-          onChoose={(merge) => change({ merge })}
-        />
+        <>
+          <Pick
+            label={t().conflicts}
+            options={[
+              ['all', t().stop],
+              ['rest', t().skip],
+            ]}
+            value={request.merge}
+            onChoose={(merge) => change({ merge })}
+          />
+          {triggers !== undefined && (
+            <div class="undo-triggers">
+              <p role="alert">{t().always}</p>
+              <p class="mono">{triggers}</p>
+              <p class="quiet">{t().advice}</p>
+              <Pick
+                label={t().triggers}
+                options={[
+                  ['fire', t().fire],
+                  ['skip', t().disable],
+                ]}
+                value={request.alwaysTriggers}
+                onChoose={(alwaysTriggers) => change({ alwaysTriggers })}
+              />
+            </div>
+          )}
+        </>
       );
     case 'branch-create':
       return <BranchOptions {...props} request={request} />;

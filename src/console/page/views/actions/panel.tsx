@@ -14,7 +14,7 @@ import { linesOf } from './lines.ts';
 import { Changes } from './merged.tsx';
 import { actionName } from './names.ts';
 import { Options } from './options.tsx';
-import { outcomeOf, RUN_LEVELS, startRun, Steps, useRuns } from './run.tsx';
+import { levelOf, outcomeOf, startRun, Steps, useRuns } from './run.tsx';
 import { mayOperate, reportOf, whyOff } from './standing.ts';
 import './actions.css';
 
@@ -85,8 +85,12 @@ function usePreview(
       clearTimeout(timer);
     };
   }, [wanted, pinned, state]);
-  return answer;
+  // The preview of an undo's first step says nothing about its merge.
+  return answer && 'merge' in answer.wanted === 'merge' in wanted ? answer : null;
 }
+
+const triggersIn = (error: ErrorReport | null): string | undefined =>
+  error?.reason === 'always-triggers' ? error.subject : undefined;
 
 interface Props {
   live: Live;
@@ -106,7 +110,12 @@ export function ActionPanel({ live, request, after }: Props): JSX.Element {
   const asks = started === null && !isSending && off === null;
   const answer = usePreview(wanted, pinned, asks ? stateOf(live) : null);
   const preview = answer !== null && 'preview' in answer ? answer.preview : null;
-  const ready = preview?.state === 'ready' ? preview : null;
+  const demanded = preview?.state === 'refused' ? triggersIn(preview.refusal) : undefined;
+  /** Only a refusal names them, and they stay in view after the choice. */
+  const triggers = useRef(demanded);
+  triggers.current = demanded ?? triggers.current;
+  const mustChoose = triggers.current !== undefined && !('alwaysTriggers' in wanted);
+  const ready = preview?.state === 'ready' && !mustChoose ? preview : null;
   const { status } = live;
   const group =
     status.groups.find(({ name }) => 'group' in wanted && name === wanted.group) ??
@@ -123,7 +132,8 @@ export function ActionPanel({ live, request, after }: Props): JSX.Element {
   };
 
   if (started !== null) {
-    const back = (next: ActionRequest): void => {
+    const back = (next: ActionRequest, named?: string): void => {
+      triggers.current = named ?? triggers.current;
       choose({ ...next });
       setStarted(null);
     };
@@ -138,7 +148,7 @@ export function ActionPanel({ live, request, after }: Props): JSX.Element {
       ? { message: off }
       : preview?.state === 'waiting'
         ? { message: words().waiting(preview.successor) }
-        : preview?.state === 'refused'
+        : preview?.state === 'refused' && demanded === undefined
           ? { message: `${words().refused}${preview.refusal.message}`, hint: preview.refusal.hint }
           : null;
   const isCurrent = answer?.wanted === wanted;
@@ -151,6 +161,7 @@ export function ActionPanel({ live, request, after }: Props): JSX.Element {
             group={group}
             request={wanted}
             chosen={ready?.order.request ?? pinned ?? undefined}
+            triggers={triggers.current}
             change={(fields) =>
               choose(JSON.parse(JSON.stringify({ ...wanted, ...fields })) as ActionRequest)
             }
@@ -161,7 +172,7 @@ export function ActionPanel({ live, request, after }: Props): JSX.Element {
         {obstacle ? (
           <Warning {...obstacle} />
         ) : (
-          answer === null && <p class="quiet">{words().asking}</p>
+          !ready && !isCurrent && <p class="quiet">{words().asking}</p>
         )}
       </div>
       {answer !== null && 'error' in answer && off === null && <Failure error={answer.error} />}
@@ -211,7 +222,7 @@ interface StartedProps {
   live: Live;
   started: Run;
   /** Shows the preview of the action that follows. */
-  onNext: (request: ActionRequest) => void;
+  onNext: (request: ActionRequest, triggers?: string) => void;
   children: ComponentChildren;
 }
 
@@ -220,29 +231,39 @@ function Started({ live, started, onNext, children }: StartedProps): JSX.Element
   const last = useRef(started);
   const run = (last.current = known ?? last.current);
   const isLost = known === undefined && run.state === 'running';
+  const { request, left } = run;
+  // A merge that has to insert rows anew can meet triggers that its preview has not.
+  const triggers = triggersIn(run.error);
+  const isStopped = run.merged?.merged === false;
   const offered: ActionRequest | null =
-    run.request.kind === 'undo' && (run.undone?.merge || run.merged?.merged === false)
-      ? { ...run.request, merge: run.merged ? 'rest' : 'all' }
+    request.kind === 'undo' && (left === 'merge' || left === 'conflicts' || isStopped || triggers)
+      ? { ...request, merge: isStopped ? 'rest' : left ? 'all' : request.merge }
       : null;
+  const isOver =
+    request.kind === 'undo' ? levelOf(run) === 'ok' : isLost || run.state !== 'running';
   const head = useRef<HTMLParagraphElement>(null);
   // The button that had the focus is gone.
   useEffect(() => head.current?.focus(), []);
   return (
     <div class="act-panel">
       <p ref={head} tabIndex={-1} role="status" class="act-outcome">
-        <StateMark level={isLost ? 'unknown' : RUN_LEVELS[run.state]} />
+        <StateMark level={isLost ? 'unknown' : levelOf(run)} />
         <span>
           <b>{actionName(run.request)}</b> {isLost ? words().lost : outcomeOf(run, live)}
         </span>
       </p>
       {offered && (
         <div class="row">
-          <Button onClick={() => onNext(offered)} text={words().merge} />
+          <Button
+            class="button main"
+            onClick={() => onNext(offered, triggers)}
+            text={words().merge}
+          />
         </div>
       )}
       {!isLost && <Steps run={run} />}
       <Command text={run.command} />
-      {(isLost || run.state !== 'running') && <div class="row">{children}</div>}
+      {isOver && <div class="row">{children}</div>}
     </div>
   );
 }

@@ -6,6 +6,7 @@ export type Cost = 'nothing' | 'waits' | 'closes' | 'unguarded' | 'deletes';
 
 export const COSTS = {
   switchover: 'waits',
+  undo: 'waits',
   add: 'nothing',
   backup: 'nothing',
   'branch-create': 'nothing',
@@ -27,6 +28,10 @@ export const rowTexts = texts<{
   en: {
     rows: {
       switchover: ['Switch over', 'Hands the writes to a replica, without losing a commit.'],
+      undo: [
+        'Undo a mistake',
+        'Brings back what a DROP, TRUNCATE, DELETE or UPDATE has destroyed.',
+      ],
       add: ['Add a member', 'Creates a replica, a logger or a standby, and lets it catch up.'],
       backup: ['Back up', 'Copies the data to the repository of the manifest.'],
       'branch-create': [
@@ -52,6 +57,7 @@ export const rowTexts = texts<{
   zh: {
     rows: {
       switchover: ['切换主库', '把写入交给一个只读节点，不丢任何提交。'],
+      undo: ['撤销误操作', '找回被 DROP、TRUNCATE、DELETE 或 UPDATE 误删、误改的数据。'],
       add: ['增加成员', '创建只读节点、logger 或备库，并等它追上。'],
       backup: ['备份', '把数据复制到清单指定的仓库。'],
       'branch-create': ['创建分支', '用当前或过去某一时刻的数据创建可写副本。'],
@@ -73,6 +79,6 @@ export const rowTexts = texts<{
   },
 });
 
-/** Undefined for the actions on an existing branch or a mistake, which other views offer. */
+/** Undefined for the actions on an existing branch, which another view offers. */
 export const rowTitle = (kind: ActionKind): string | undefined =>
   kind in COSTS ? rowTexts().rows[kind as RowKind][0] : undefined;

@@ -20,6 +20,12 @@ const t = texts({
     running: 'It runs, and goes on if you leave this page.',
     done: (took: string) => `Done in ${took}.`,
     failed: (took: string) => `Failed after ${took}.`,
+    left: {
+      merge:
+        'Step 1 of 2: the former rows are ready, but not in their tables until you merge them.',
+      conflicts: 'Partly undone: the conflicts were left out. Settle them, then merge again.',
+      missing: 'Partly undone: the result of “Bring back” lists what could not come back.',
+    },
     waited: (span: string) => ` Writes waited ${span}.`,
     old: 'The console does not answer, so this may be out of date.',
   },
@@ -27,6 +33,11 @@ const t = texts({
     running: '正在执行，离开本页也会继续。',
     done: (took) => `已完成，用时 ${took}。`,
     failed: (took) => `执行 ${took}后失败。`,
+    left: {
+      merge: '第 1 步（共 2 步）：原来的行已准备好，合并后才会写回原表。',
+      conflicts: '仅部分撤销：有冲突的部分已跳过，请解决冲突后再次合并。',
+      missing: '仅部分撤销：有些内容未能找回，详见“找回数据”的结果。',
+    },
     waited: (span) => `写入等待了 ${span}。`,
     old: '控制台没有响应，以上内容可能已过时。',
   },
@@ -72,14 +83,17 @@ export async function startRun(order: Order): Promise<Run> {
   return run;
 }
 
-export const RUN_LEVELS: Record<Run['state'], Level> = {
+const RUN_LEVELS: Record<Run['state'], Level> = {
   running: 'work',
   done: 'ok',
   failed: 'bad',
 };
 
-export function outcomeOf({ request, startedAt, state, ms }: Run, { changes }: Live): string {
+export const levelOf = ({ state, left }: Run): Level => (left ? 'warn' : RUN_LEVELS[state]);
+
+export function outcomeOf({ request, startedAt, state, ms, left }: Run, { changes }: Live): string {
   if (state === 'running') return t().running;
+  if (left) return t().left[left];
   const ended = t()[state](duration(ms));
   if (state === 'failed' || request.kind !== 'switchover') return ended;
   const change = Object.values(changes)

@@ -16,8 +16,7 @@ export const t = texts({
     stopped: (names: string) => `Not running: ${names}`,
     unreachable: (hosts: string) =>
       `No answer from ${hosts}. Branches there may run, but are not shown.`,
-    first:
-      'Use one to try a migration, to give a test real data, or to get a dropped table back. On the command line:',
+    first: 'Use one to try a migration, or to give a test real data. On the command line:',
     sharded: 'A sharded cluster has no branches',
     shardedHint:
       'Its rows are in several groups. `pgorbit backup` and `pgorbit restore --as NAME` make a writable copy of all of them.',
@@ -64,7 +63,7 @@ export const t = texts({
     failed: (names) => `${names} 创建失败`,
     stopped: (names) => `${names} 没有运行`,
     unreachable: (hosts) => `${hosts} 没有响应。那里的分支可能仍在运行，但无法显示。`,
-    first: '可以用它试跑迁移、给测试提供真实数据，或找回误删的表。命令行的写法：',
+    first: '可以用它试跑迁移，或给测试提供真实数据。命令行的写法：',
     sharded: '分片集群没有分支',
     shardedHint:
       '它的数据分布在多个组中。用 `pgorbit backup` 和 `pgorbit restore --as NAME` 可以得到整个集群的可写副本。',

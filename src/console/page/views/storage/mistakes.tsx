@@ -2,18 +2,26 @@
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { LEAST_ROWS, type Mistake } from '../../../../model/mistake.ts';
+import { isStepOf } from '../../../api/actions.ts';
 import { SEARCH_DAYS } from '../../../api/mistakes.ts';
 import { StateMark } from '../../common/marks.tsx';
 import { lossesOf, mistakeText, whenAndWhere } from '../../common/mistake.ts';
 import { Button, Choice, English, Failure, Section, Warning } from '../../common/parts.tsx';
 import { count, moment } from '../../format.ts';
 import { openAction } from '../actions/dialog.tsx';
+import { useRuns } from '../actions/run.tsx';
 import { mayOperate } from '../actions/standing.ts';
 import { marksOn, type Axis } from './axis.ts';
 import { t } from './texts.ts';
 import type { Searching } from './use-mistakes.ts';
 
 const FIRST_MISTAKES = 5;
+const STATES = {
+  merge: 'unmerged',
+  conflicts: 'partly',
+  missing: 'partly',
+  nothing: 'fully',
+} as const;
 
 export interface Marking {
   mistakes: readonly Mistake[];
@@ -48,9 +56,23 @@ export function Marks({ axis, mistakes, picked, onPick }: Marking & { axis: Axis
 
 const line = (text: string): JSX.Element => <p class="mono">{text}</p>;
 
-function Row({ group, mistake }: { group: string; mistake: Mistake }): JSX.Element {
-  const { id, undone, undoes } = mistake;
-  const merges = undone === 'unmerged' || undone === 'partly';
+function Row({
+  group,
+  mistake,
+  until,
+}: {
+  group: string;
+  mistake: Mistake;
+  until: string;
+}): JSX.Element {
+  const { id, undoes } = mistake;
+  // The search does not know of the steps that have ended since it began.
+  const run = useRuns().find(
+    (one) =>
+      isStepOf(one, { id, group }) && Date.parse(one.startedAt) + one.ms! > Date.parse(until),
+  );
+  const undone = run ? STATES[run.left ?? 'nothing'] : mistake.undone;
+  const merges = (undone === 'unmerged' || undone === 'partly') && run?.left !== 'missing';
   const { first, rest, more } = lossesOf(mistake);
   return (
     <li>
@@ -75,6 +97,7 @@ function Row({ group, mistake }: { group: string; mistake: Mistake }): JSX.Eleme
       </div>
       {mayOperate() && (
         <Button
+          class={merges ? 'button main' : 'button'}
           aria-describedby={`mistake-${id}`}
           onClick={() => openAction({ kind: 'undo', group, id, ...(merges && { merge: 'all' }) })}
           text={merges ? t().merge : t().bringBack}
@@ -135,10 +158,10 @@ export function MistakeList(props: Marking & { group: string; searching: Searchi
       {found !== null && found.omitted > 0 && (
         <Warning message={t().omitted(count(found.omitted))} />
       )}
-      {shown.length > 0 && (
+      {found && shown.length > 0 && (
         <ul ref={list} tabIndex={-1} aria-label={t().mistakes}>
           {shown.map((mistake) => (
-            <Row key={mistake.id} group={group} mistake={mistake} />
+            <Row key={mistake.id} group={group} mistake={mistake} until={found.until} />
           ))}
         </ul>
       )}
