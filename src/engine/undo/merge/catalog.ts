@@ -81,6 +81,8 @@ export interface Member {
   name: string;
   /** Itself and its partitions. */
   below: number[];
+  /** Empty unless it is partitioned. The value of an expression is empty. */
+  partitionKey: Index['parts'];
   forcesPolicies: boolean;
   /** Those that fire in an ordinary session. */
   hooks: Hook[];
@@ -209,6 +211,15 @@ const INDEXES = `
     and (not i.relispartition) and concat(indexprs, indpred) !~ ':varattno (0|-)'
   order by indisprimary desc, indexrelid`;
 
+const PARTITION_KEY = `
+  select concat((select quote_ident(attname) from pg_attribute where (attrelid, attnum) = (partrelid, partattrs[place]))) as value,
+    ${collationOf('partcollation[place]')} as collation,
+    ${operatorOf(`(select amopopr from pg_amop where (amopfamily, amoplefttype, amoprighttype, amopstrategy)
+      = (opcfamily, opcintype, opcintype, case partstrat when 'h' then 1 else 3 end))`)} as operator,
+    (select format_type(oid, -1) from pg_type where oid = opcintype and typtype <> 'p') as cast
+  from pg_partitioned_table, generate_series(0, partnatts - 1) place, pg_opclass o
+  where partrelid = m.oid and o.oid = partclass[place]`;
+
 /** @param roots relations that are no tables are left out */
 export const readTables = (primary: Session, roots: readonly number[]): Promise<Table[]> =>
   primary.rows(`
@@ -220,7 +231,7 @@ export const readTables = (primary: Session, roots: readonly number[]): Promise<
         then (select min(${foreignAuthorOf('member', 'c.oid')}) from ${MEMBERS} members(member)) end as "foreignAuthor",
       ${listOf(COLUMNS)} as columns, ${listOf(INDEXES)} as indexes,
       ${listOf(`select m.oid::int8, m.oid::regclass as name, array${withPartitions('m.oid')}::int8[] as below,
-          relrowsecurity and relforcerowsecurity as "forcesPolicies", ${listOf(HOOKS)} as hooks
+          relrowsecurity and relforcerowsecurity as "forcesPolicies", ${listOf(HOOKS)} as hooks, ${listOf(PARTITION_KEY)} as "partitionKey"
         from pg_class m where m.oid in ${MEMBERS} order by m.oid`)} as members,
       ${listOf(`select quote_ident(conname) as name, conrelid::int8 as relation, pg_get_expr(conbin, conrelid) as condition,
           ${namesOf('conrelid', 'conkey')} as columns

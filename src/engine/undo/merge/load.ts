@@ -20,6 +20,7 @@ import {
   type TargetColumn,
 } from './model.ts';
 import { readPrivateTables, sourcesOf, type PrivateTables } from './private.ts';
+import { keyOf } from './key.ts';
 
 /** A record, and what its names mean today. */
 interface Resolved extends PrivateTables {
@@ -192,16 +193,7 @@ function targetOf(table: Table, number: number, all: Resolved[], convert: Conver
   };
   for (const one of all) redefine(target, one, convert);
   target.deltas = all.map((one) => deltaOf(target, one, convert));
-  const sides = target.deltas.flatMap(({ lost, written }) =>
-    [lost, written].filter((one) => one !== null),
-  );
-  target.key =
-    table.indexes.find(
-      ({ isKey, relation, columns }) =>
-        isKey &&
-        table.members.some(({ oid, below }) => oid === relation && below.includes(target.scope)) &&
-        sides.every(({ values }) => columns.every((name) => values.has(name))),
-    ) ?? null;
+  target.key = keyOf(target);
   if (target.key === null && all.some(({ recorded }) => recorded.plan.wasPartlyMerged))
     throw new PgorbitError(
       'unsafe',

@@ -35,6 +35,8 @@ const SHAPES = [
   `create table kept (k $, side int, v text, remark text) partition by list (side);
   create table kept_0 partition of kept (primary key (k)) for values in (0); create table kept_1 partition of kept (primary key (k)) default`,
 ];
+// The partitions' keys then serve as that of the table.
+SHAPES.push(SHAPES[2]!.replace('side int', 'side int not null'));
 
 describe.skipIf(suite.skip)(`${suite.name}`, () => {
   const scenes = new Scenes(VERSION, fullBuild(VERSION)!);
@@ -71,12 +73,27 @@ describe.skipIf(suite.skip)(`${suite.name}`, () => {
     60_000 * ROUNDS,
   );
 
+  test("the partitions' own keys tell rows apart, also if the mistake has moved them", async () => {
+    const scene = await scenes.open(
+      'moved',
+      `set role app; ${SHAPES[3]!.replace('$', 'int')};
+      insert into kept values (1, 0, 'a'), (1, 1, 'b'), (2, 1, 'c'), (3, 1, 'd')`,
+    );
+    for (const change of ["v = 'wrong'", 'side = case k when 2 then 5 else 0 end where k > 1']) {
+      const mistake = await scene.err(`update kept set ${change}`);
+      await scene.run("update kept set remark = 'later' where k = 1 and side = 1");
+      await scene.undo(mistake);
+      expect(await scene.merge(mistake)).toMatchObject({ changes: [{ conflicts: [] }] });
+    }
+    expect(await scene.rows('kept')).toEqual(['(1,0,a,)', '(1,1,b,later)', '(2,1,c,)', '(3,1,d,)']);
+  });
+
   test.each(Array.from({ length: 2 * ROUNDS }, (_, round) => round))(
     'settled conflicts are merged once, whatever the settings have become (%i)',
     async (round) => {
       const random = seeded(SEED + round);
       const pick = <T>(all: readonly T[]): T => all[random(all.length)]!;
-      const [type, value] = Object.entries(KEYS).at((SEED + round) % 8)!;
+      const [type, value] = Object.entries(KEYS).at((SEED + round + (round >> 3)) % 8)!;
       const shape = round % SHAPES.length;
       const rows = (text: string, numbers: string): string =>
         `insert into kept (k, side, v) select ${value}, n % 2, '${text}' from unnest(${numbers}) n`;
