@@ -14,6 +14,8 @@ import { awaitRouterTls } from '../../control/observe/offers-tls.ts';
 import { variablesFor } from '../../model/connection.ts';
 import { answering, coordinatorOf } from '../../control/observe/uri.ts';
 import { withGivenUmask } from '../../system/umask.ts';
+import { enginesOf, SEARCHED } from '../../engine/find.ts';
+import { withGivenPath } from '../../system/paths/search-path.ts';
 
 interface Options {
   member?: string;
@@ -36,7 +38,11 @@ export const define: Define = (command) => {
       throw new PgorbitError('usage', 'psql has no JSON output', {
         hint: "use `pgorbit sql --json -c '…'`",
       });
-    const program = await findPsql(context.env);
+    const searched = withGivenPath(context.env);
+    // A build from `pgorbit engine install` has a psql, but is not on the PATH.
+    if ((await findPsql(searched)) === null)
+      searched['PATH'] = (await enginesOf(SEARCHED, context.home)).map(({ bin }) => bin).join(':');
+    const program = await findPsql(searched);
     if (program === null) {
       throw new PgorbitError('engine-missing', 'psql is not installed on this machine', {
         hint: "apt-get install postgresql-client; `pgorbit sql -c '…'` works without it",
@@ -51,7 +57,7 @@ export const define: Define = (command) => {
       const coordinator = chosen === null ? coordinatorOf(group, options.endpoint) : null;
       // Before version 16, psql would reveal the password to an impostor on a loopback port. It
       // then verifies a coordinator's certificate, and reaches members by their sockets.
-      const insistsOnScram = hasRequireAuth((await psqlMajor(context.env)) ?? 0);
+      const insistsOnScram = hasRequireAuth((await psqlMajor(searched)) ?? 0);
       if (coordinator !== null) {
         const tls = insistsOnScram ? {} : superuser.libpqTls;
         if ('sslmode' in tls) await awaitRouterTls(coordinator, context.signal);
