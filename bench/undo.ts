@@ -2,12 +2,13 @@
  * `pgorbit undo ls` beside `pg_waldump --stats` on the same segments, and `pgorbit undo` beside a
  * branch and `pg_dump | psql`. All are timed as whole commands. The search runs with --repo, so that
  * its memory is that of one process. Those who work by hand are told the moment, and needn't remove
- * their branch.
+ * their branch. `plain` and `bundled` compare a small undo with and without an unrelated database.
  */
+import { statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { BackupInfo } from '../src/contract/backups.ts';
 import type { MistakeList } from '../src/model/mistake.ts';
-import { askMember } from '../test/support/ask.ts';
+import { askMember, targetsIn } from '../test/support/ask.ts';
 import { TestCluster } from '../test/support/cluster.ts';
 import { mustRun } from '../test/support/program.ts';
 import { chosen, roundsOf, type Bench, type BenchContext, type Row } from './lib/bench.ts';
@@ -15,6 +16,7 @@ import { needDisk } from './lib/needs.ts';
 import { initialise, tool, VERSION } from './lib/pgbench.ts';
 import { median, ratio, seconds } from './lib/stats.ts';
 import { watched } from './lib/watched.ts';
+import { queryAt } from '../test/support/old-servers.ts';
 
 const GB = 1024 ** 3;
 
@@ -57,13 +59,24 @@ export const bench: Bench = {
       );
     const goal = (figure: string, value: number | null, least: number, most: number): unknown =>
       goals.push({ figure, value, goal: least || most, met: value! >= least && value! <= most });
-    const steps = [...Object.keys(LOADS), 'table'];
+    const steps = [...Object.keys(LOADS), 'table', 'plain', 'bundled'];
     for (const load of chosen(
       context,
       'steps',
       steps,
       context.quick ? ['mixed', 'table'] : steps,
     )) {
+      if (load === 'plain' || load === 'bundled') {
+        rows.push(...(await inCluster(0, (cluster) => besideAnother(context, cluster, load))));
+        for (const [figure, column, most] of [
+          ['time', 'total', 1.5],
+          ['disk', 'diskBytes', 2],
+        ] as const) {
+          const [beside, alone] = ['beside', 'alone'].map((way) => of(column, { load, way }));
+          goal(`${load}_${figure}_beside_another_database`, ratio(beside!, alone!), 0, most);
+        }
+        continue;
+      }
       if (load === 'table') {
         rows.push(...(await inCluster(scale, (cluster) => bringBack(context, cluster, scale))));
         goal(
@@ -206,5 +219,51 @@ async function bringBack(
       await askMember(cluster, 'drop table pgbench_accounts');
       if (way !== 'undo') await cluster.must('branch', 'rm', 'rescue');
     }
+  return rows;
+}
+
+/** Merges 2,000 deleted rows back. The disk is the most that the file system has lost meanwhile. */
+async function besideAnother(
+  context: BenchContext,
+  cluster: TestCluster,
+  load: string,
+): Promise<Row[]> {
+  await askMember(cluster, 'create database shop');
+  const shop = { ...(await targetsIn(cluster))[0]!, database: 'shop' };
+  await queryAt(
+    shop,
+    'create table orders (id int primary key); insert into orders select generate_series(1, 3000)',
+  );
+  const free = (): number => {
+    const { bfree, bsize } = statfsSync(cluster.folder);
+    return bfree * bsize;
+  };
+  const rows: Row[] = [];
+  for (const way of ['alone', 'beside']) {
+    if (way === 'beside') {
+      await askMember(cluster, 'create database other');
+      await initialise(await cluster.uri('--db', 'other'), context.quick ? 10 : 137);
+    }
+    await cluster.must('backup', ...(load === 'bundled' ? ['--compress', 'zstd'] : []));
+    for (const round of roundsOf(context, 3)) {
+      await queryAt(shop, 'delete from orders where id > 1000');
+      const { id } = (await cluster.must<MistakeList>('undo', 'ls')).mistakes[0]!;
+      await mustRun('sync', ['-f', cluster.folder]);
+      const [before, started] = [free(), performance.now()];
+      let least = before;
+      const watch = setInterval(() => (least = Math.min(least, free())), 20);
+      await cluster.must('undo', id, '--merge', '--yes').finally(() => clearInterval(watch));
+      rows.push({
+        round,
+        load,
+        way,
+        total: seconds(performance.now() - started),
+        diskBytes: before - least,
+      });
+      context.say(JSON.stringify(rows.at(-1)));
+      const { length } = await queryAt(shop, 'table orders');
+      if (length !== 3000) throw new Error(`the table has ${length} rows`);
+    }
+  }
   return rows;
 }

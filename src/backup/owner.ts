@@ -10,7 +10,7 @@ import { PgorbitError } from '../system/errors.ts';
 import { type TimelineHistory, withAncestors } from '../wal/history.ts';
 import { readDescriptions, readTimelines } from './holdings.ts';
 import type { SystemFolder } from './repository.ts';
-import { copyNoteIn, isSameHistory } from './restore/copy-note.ts';
+import { copyNoteIn, isSameHistory, onlyAPart, partialNoteIn } from './restore/copy-note.ts';
 
 const FILE = 'owner.json';
 
@@ -94,6 +94,12 @@ export async function takeOverSystem(system: SystemFolder, writer: Writer): Prom
   const history = await writer.history();
   const [owner, known] = [await readOwner(system), await historiesIn(system)];
   const mine = withAncestors(history);
+  for (const own of mine) {
+    const whole = partialNoteIn(own.parents.at(-1));
+    // A copy of such a copy may continue the folder that the first one has begun.
+    if (whole !== undefined && !known.some((one) => isSameHistory(one, own)))
+      throw onlyAPart(whole);
+  }
   const inTheWay = known.find((one) => {
     const own = mine.find(({ timeline }) => timeline === one.timeline);
     return own === undefined ? one.timeline > history.timeline : !isSameHistory(one, own);

@@ -18,6 +18,7 @@ import type { Moment } from './restore/abandoned.ts';
 import { StoredFiles } from './stored-files.ts';
 import { sumOf, sumOfPieces } from './sums.ts';
 import type { BackupInfo } from '../contract/backups.ts';
+import { isFileOf } from './database-files.ts';
 
 export interface StoredProblem {
   /** The full path of the file. */
@@ -46,6 +47,8 @@ export interface Verdict {
 export interface VerifyOptions {
   /** Selects the timeline whose WAL is checked. Default: the present one. */
   moment?: Moment;
+  /** The OIDs of the databases whose files are left out. */
+  omitted?: readonly number[] | undefined;
   signal?: AbortSignal;
   /** Called with the number of bytes read so far, and the total. */
   onProgress?: (done: number, total: number) => void;
@@ -196,7 +199,11 @@ export async function checkData(
       `${dir}/${MANIFEST_FILE}`,
       `${dir}/${MANIFEST_FILE} is not the one that was written with the backup`,
     );
-  const reading = info.kind === 'incremental' ? { ...options, starts: HEADERS } : options;
+  const reading = {
+    ...options,
+    skip: (path: string) => isFileOf(options.omitted, path),
+    ...(info.kind === 'incremental' && { starts: HEADERS }),
+  };
   const differences =
     local === null
       ? await verifyFiles(new StoredFiles(store, data), reading)

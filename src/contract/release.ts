@@ -42,6 +42,7 @@ const FEATURES = {
   'undo-merge': '0.4.0',
   notify: '0.4.0',
   'always-triggers': '0.5.0',
+  'held-workers': '0.5.0',
   'notify-ca': '0.5.0',
   /** All that this program can do. */
   everything: RELEASE,

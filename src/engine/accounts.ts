@@ -66,6 +66,9 @@ function formerOf({
   return [present, ...former].slice(0, FORMER_AT_MOST);
 }
 
+/** Whether pgaudit is loaded. The monitor only polls, and as no superuser can't exempt itself. */
+const IS_AUDITED = "current_setting('pgaudit.log_level', true) is not null";
+
 /** The role attributes that each account needs. */
 const ATTRIBUTES: Record<keyof Accounts, string> = {
   superuser: 'superuser createdb createrole replication bypassrls login',
@@ -111,6 +114,8 @@ export async function setUpAccounts(
     await quietly(sql, asOwn(statements.join('; ')));
   }
   await change(sql, `grant pg_monitor to ${quoteIdent(secrets.monitor.user)}`);
+  if ((await sql.query(`select where ${IS_AUDITED}`)).length > 0)
+    await change(sql, `alter role ${quoteIdent(secrets.monitor.user)} set pgaudit.log = none`);
   await openDatabase(sql, secrets);
   const changed = await sql.query<{ role: string; database: string }>(
     `select a.rolname as role, d.datname as database from pg_db_role_setting s
@@ -201,6 +206,8 @@ export async function accountsAreSet(sql: Sql, secrets: SecretsDocument): Promis
        rolcanlogin and rolconnlimit = -1 and coalesce(rolvaliduntil, 'infinity') = 'infinity'
          and (rolsuper or rolname <> $2) and (rolreplication or rolname <> $3)
          and (rolname <> $4 or pg_has_role(r.oid, 'pg_monitor', 'usage'))
+         and (rolname <> $4 or not ${IS_AUDITED} or exists (select from pg_db_role_setting, unnest(setconfig) one
+           where setrole = r.oid and setdatabase = 0 and starts_with(one, 'pgaudit.log=')))
          and coalesce(datallowconn and has_database_privilege(r.oid, d.oid, 'connect'), false)
          and (current_setting('server_version_num')::int < ${LOGIN_TRIGGERS * 10_000} or exists (
            select from pg_db_role_setting where setrole = r.oid and setdatabase = 0 and setconfig @> $5::text[])) as able

@@ -44,22 +44,3 @@ export const isolation = (major: number, hasClients = false): Record<string, str
     log_min_duration_statement: '-1',
   }),
 });
-
-/** Libraries whose background workers, if they have any, act on their own server only. */
-const HARMLESS: ReadonlySet<string> = new Set([
-  'auth_delay',
-  'auto_explain',
-  'passwordcheck',
-  'pg_hint_plan',
-  'pg_stat_statements',
-  'pgaudit',
-  'plpgsql',
-  'vector',
-]);
-
-/**
- * Whether a copy may have background workers, which parallel queries need.
- * @param libraries the value of shared_preload_libraries
- */
-export const mayHaveWorkers = (libraries: string): boolean =>
-  (libraries.match(/[^\s,"]+/g) ?? []).every((name) => HARMLESS.has(name));

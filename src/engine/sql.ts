@@ -8,7 +8,13 @@ import type { ConnectionOptions } from 'node:tls';
 import { Client, DatabaseError, type ClientConfig } from 'pg';
 import { errnoOf, PgorbitError, type ErrorReport } from '../system/errors.ts';
 import { sslRequest } from '../wire/frontend.ts';
-import { LOGIN_TRIGGERS, ownOptions, type OwnSession } from '../wire/own-settings.ts';
+import {
+  AGENT_ROLE,
+  AUDITS_CHANGES,
+  LOGIN_TRIGGERS,
+  ownOptions,
+  type OwnSession,
+} from '../wire/own-settings.ts';
 import { tlsTo, type RemoteTls } from '../wire/remote-tls.ts';
 import { cut, login, watchEncoding } from './login.ts';
 import { dialled, lookupHost } from '../system/addresses.ts';
@@ -253,6 +259,8 @@ export class SqlSession {
     lost: () => void,
   ): Promise<Client> {
     const target = this.#target;
+    const polls = target.user === AGENT_ROLE && target.firesTriggers !== true;
+    const settings = [...(polls ? [AUDITS_CHANGES] : []), ...(target.settings ?? [])];
     const client = new Client({
       stream: () => new WarySocket(),
       host: dialled(target.host),
@@ -263,7 +271,7 @@ export class SqlSession {
       database: target.database ?? 'postgres',
       application_name: 'pgorbit',
       // node-postgres takes from the environment what is not named.
-      options: ownOptions({ ...target, major }),
+      options: ownOptions({ ...target, major, settings }),
       client_encoding: 'utf8',
       sslnegotiation: 'postgres',
       connectionTimeoutMillis: target.connectTimeoutMs ?? CONNECT_TIMEOUT_MS,

@@ -420,6 +420,7 @@ const freeFields = ({
   commit: g.commit,
   failover: g.failover,
   reinit: g.reinit ?? 'automatic',
+  workers: g.heldWorkers === undefined ? 'running' : 'held',
   reclone_above: percent(g.recloneAbove),
   checkpoint: g.checkpoint,
   election_timeout: formatDuration(g.electionTimeoutMs),

@@ -30,6 +30,7 @@ import { OBJECT_STORE, roleOf } from './words.ts';
 import { settingValue } from './spelling.ts';
 import { hostsOf } from './routers.ts';
 import { withCitus } from '../engine/settings.ts';
+import { holdWorkers } from '../engine/extensions.ts';
 
 type Mapping = Record<string, unknown>;
 
@@ -48,6 +49,9 @@ export function normalise(raw: unknown, baseDir: string): ClusterSpec {
       ...shardingOf(mapping(value), hosts, onlyHost),
     })),
   );
+  for (const one of Object.values(groups))
+    if (mapping(mapping(manifest['groups'])[one.name])['workers'] === 'held')
+      Object.assign(one, holdWorkers(one));
   const needsCitus = Object.values(groups).some(({ usesCitus }) => usesCitus);
   return {
     cluster: text(manifest['cluster']) ?? '',

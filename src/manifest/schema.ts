@@ -382,6 +382,12 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
       'What happens when a member can only be repaired by a new copy. automatic: it is copied again. manual: it keeps its data until `pgorbit reinit`. Default automatic.',
     )
     .optional(),
+  workers: z
+    .enum(['running', 'held'], { error: 'the state of the background workers' })
+    .describe(
+      'Whether the background workers of extensions run. A restore as a copy writes held, and `pgorbit resume --workers` removes it. Default running.',
+    )
+    .optional(),
   reclone_above: z
     .union(
       [

@@ -156,3 +156,6 @@ export const keptDataStatus = object({
 });
 
 export type { RestoreAction } from './requests.ts';
+
+/** In a copy with only some databases, all roles have this setting with the name of its source. */
+export const PARTIAL_COPY_OF = 'pgorbit.partial_copy_of';

@@ -247,6 +247,7 @@ export type LogFormat = LogSettings['format'];
 /** The keys of a group that `pgorbit set` takes like settings. */
 export const GROUP_KEYS: readonly string[] = [
   'memory',
+  'workers',
   'logs',
   'logs.format',
   'logs.file_size',
@@ -263,6 +264,8 @@ export const groupSpec = object({
   commit,
   /** PostgreSQL settings by name. Values are written as in postgresql.conf, but without quotes. */
   settings: map(text),
+  /** With `workers: held`: whose they are, and the manifest's value of the setting that holds them. */
+  heldWorkers: optional(object({ libraries: texts, replaced: textOrNull })),
   /** The memory of each server in bytes. Absent: no settings are derived from the machine. */
   memory: optional(either(oneOf('auto'), number)),
   /** Absent: the defaults. */

@@ -53,6 +53,9 @@ const FOR_SUPERUSERS = [
   'pg_stat_statements.track=none',
 ];
 
+/** pgaudit is to record the definitions and roles that pgorbit changes, but not its polling. */
+export const AUDITS_CHANGES = 'pgaudit.log=ddl,role';
+
 /** Earlier servers refuse a connection that names these. Only a superuser may set the first. */
 const SINCE_17 = ['event_triggers=off', 'transaction_timeout=0'];
 

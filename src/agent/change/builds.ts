@@ -27,6 +27,7 @@ import { ADMIN } from '../../common/identity/ca.ts';
 import { isSilence } from '../../common/rpc/silence.ts';
 import { currentStatus, type StatusNeeds } from '../status/current-status.ts';
 import type { Needs as AgentNeeds } from '../needs.ts';
+import { PRELOADED, releasedSettings } from '../../engine/extensions.ts';
 
 export type BuildNeeds = StatusNeeds & AgentNeeds<'home' | 'clientOf' | 'credentials'>;
 
@@ -106,7 +107,39 @@ export async function checkBuilds(check: Check): Promise<string[]> {
   const all = (kind: keyof BuildVerdict): BuildFinding[] => [
     ...new Map(verdicts.flatMap((one) => one[kind]).map((one) => [one.message, one])).values(),
   ];
-  return requireFit({ obstacles: all('obstacles'), warnings: all('warnings') }).map(sentence);
+  return [
+    ...requireFit({ obstacles: all('obstacles'), warnings: all('warnings') }).map(sentence),
+    ...(
+      await Promise.all(Object.keys(check.after.groups).map((one) => unloaded(check, one)))
+    ).flat(),
+  ];
+}
+
+/** Warns of libraries that are no longer preloaded, although a database has their extension. */
+async function unloaded(check: Check, group: string): Promise<string[]> {
+  const [before, after] = [check.before, check.after].map(({ groups }) =>
+    Object.hasOwn(groups, group)
+      ? librariesIn(releasedSettings(groups[group]!)[PRELOADED] ?? '')
+      : [],
+  );
+  const removed = before!.filter((name) => !after!.includes(name));
+  if (removed.length === 0) return [];
+  const server = await awaitServer(check.agent, check.status, group, 0);
+  const needs = server === null ? 'none of its servers runs' : await readFrom(check, group, server);
+  if (typeof needs === 'string')
+    return [
+      `it was not checked whether group ${group} still needs ${removed.join(', ')}: ${needs}`,
+    ];
+  return removed.flatMap((library) => {
+    // A library with nothing but a worker is named after its extension, as pg_partman_bgw is.
+    const extension = needs.extensions.find(({ name }) => `${library}_`.startsWith(`${name}_`));
+    const user = extension
+      ? `the extension ${extension.name} in database ${extension.database}`
+      : needs.libraries.find(({ name, setting }) => name === library && !setting)?.by;
+    return user === undefined
+      ? []
+      : `group ${group} no longer preloads ${library}, but has ${user}, which may stop working or make other statements fail; drop it first, or put the library back`;
+  });
 }
 
 /** The obstacles on hosts that could not be asked before they got their members. */

@@ -10,11 +10,15 @@ import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
 import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
 import { inSession, isAway, PATIENT, type Sql, SqlSession } from '../../engine/sql.ts';
 import type { MemberStatus, StatusDocument } from '../../model/api.ts';
-import { CHANNEL, type Connect } from '../../sharding/index.ts';
+import { CHANNEL } from '../../sharding/index.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Needs } from '../needs.ts';
+import { createExtension } from '../../engine/declared/create-extension.ts';
 
 export type DeclaredNeeds = Needs<'view' | 'store' | 'credentials' | 'tell'>;
+
+/** @param settings override those of the session */
+type Connect = (database: string, settings?: string[]) => Sql;
 
 /** Allows for copying a large template. */
 const LONG = { timeoutMs: 600_000 };
@@ -43,7 +47,7 @@ export function sessionsOn(
       hint: 'see `pgorbit status`; then run the command again',
     });
   const { settings, usesCitus, isDatanode } = view.cluster!.document.spec.groups[group]!;
-  return (database) =>
+  return (database, more = []) =>
     new SqlSession({
       ...view.secrets!.agent,
       ...PATIENT,
@@ -51,7 +55,7 @@ export function sessionsOn(
       port: member.port,
       database,
       remoteTls: remoteTlsOf(serverTls(settings), credentials.identity.ca),
-      settings: [...SETTINGS, ...(usesCitus ? FOR_CITUS : [])],
+      settings: [...SETTINGS, ...(usesCitus ? FOR_CITUS : []), ...more],
       firesTriggers: isDatanode === true,
     });
 }
@@ -67,15 +71,22 @@ export function runSteps(
 ): Promise<void> {
   return inSession(open('postgres'), async (shared) => {
     let inside: { database: string; sql: Sql } | undefined;
-    const run = async ({ database, sql, verifier }: Step): Promise<unknown> => {
-      if (verifier !== undefined)
-        return quietly(shared, `${sql} PASSWORD ${quoteLiteral(verifier)}`, LONG);
+    const run = async ({ database, sql, verifier, createsExtension }: Step): Promise<unknown> => {
+      if (verifier !== undefined) {
+        // The logs get the statement without its password.
+        await shared.query(`begin; ${sql}`, [], LONG);
+        const again = sql.replace(/^CREATE/, 'ALTER');
+        await quietly(shared, `${again} PASSWORD ${quoteLiteral(verifier)}`, LONG);
+        return shared.query('commit', [], LONG);
+      }
+      const announced = isGtm ? `${sql}; notify ${CHANNEL}` : sql;
+      if (createsExtension) return createExtension(open, database, announced, LONG);
       if (database === 'postgres') return shared.query(sql, [], LONG);
       if (inside?.database !== database) {
         await inside?.sql.close();
         inside = { database, sql: open(database) };
       }
-      return inside.sql.query(withoutTriggers(isGtm ? `${sql}; notify ${CHANNEL}` : sql), [], LONG);
+      return inside.sql.query(withoutTriggers(announced), [], LONG);
     };
     try {
       for (const step of steps) {

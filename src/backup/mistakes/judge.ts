@@ -25,6 +25,8 @@ export interface Filter {
 }
 
 const MOST_SUBXIDS = 1_000;
+/** Each run of pg_repack empties and drops such tables. */
+const OF_REPACK = /^repack\.(?:log|table)_\d+$/;
 
 export function judge(commit: Commit, history: TimelineHistory, wanted: Filter): Mistake | null {
   const { catalogs, changes, lsn } = commit;
@@ -56,7 +58,9 @@ export function judge(commit: Commit, history: TimelineHistory, wanted: Filter):
         Math.min(
           wanted.rows,
           loss.kind === 'unlink-large-objects' ? LEAST_LARGE_OBJECTS : Infinity,
-        ) && !excluded.some((typed) => means(loss, typed)),
+        ) &&
+      !OF_REPACK.test(loss.name) &&
+      !excluded.some((typed) => means(loss, typed)),
   );
   if (gravest === undefined) return null;
   if (

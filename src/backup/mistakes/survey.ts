@@ -47,6 +47,8 @@ export interface Question {
   /** The IDs of those for which nothing but rows is read. */
   rowsOnly: ReadonlySet<string>;
   parents: readonly Parent[];
+  /** The OIDs of extensions' tables and indexes, which their hooks may read at any statement. */
+  extensionTables: readonly number[];
   /** The primary's position. */
   flushed: Lsn;
 }
@@ -161,6 +163,7 @@ class Surveyor {
     const read = [
       ...own,
       ...(mistake.inserted ?? []).map(({ oid }) => oid),
+      ...this.#question.extensionTables,
       ...written,
       ...definedBy(commit),
       ...(hasKind('unlink-large-objects') ? [LARGE_OBJECT] : []),

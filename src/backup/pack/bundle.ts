@@ -8,8 +8,11 @@ import { filesIn } from './entries.ts';
 import { contentOf, parseIndex, type Piece, PIECES_FOLDER } from './pieces.ts';
 import { Pool } from './pool.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
+import { isFileOf } from '../database-files.ts';
 
 export interface ReadOptions {
+  /** The OIDs of the databases whose files are left out. */
+  omitted?: readonly number[] | undefined;
   signal?: AbortSignal | undefined;
   /** Called with the number of bytes that were unpacked so far, and the total. */
   onProgress?: ((done: number, total: number) => void) | undefined;
@@ -50,16 +53,20 @@ export class Bundle {
 
   /**
    * Reads files of any size, and leaves out those that the backup lacks. The index does not say where
-   * a small file is, so the first call reads all pieces with small files.
+   * a small file is, so the pieces with small files are read until all are found.
    */
   async pick(paths: ReadonlySet<string>, signal: AbortSignal): Promise<Map<string, Buffer>> {
     const found = new Map<string, Buffer>();
     const codec = new PieceCodec(this.#settings);
     const pieces = await this.#list();
+    for (const { part } of pieces)
+      if (part?.offset === 0 && paths.has(part.path))
+        found.set(part.path, (await this.get(part.path))!);
     const mayHave = (piece: Piece): boolean =>
       piece.part === null && (this.#contents.get(piece)?.some((path) => paths.has(path)) ?? true);
     await eachOf(pieces.filter(mayHave), this.#store.atOnce, async (piece) => {
       signal.throwIfAborted();
+      if (found.size === paths.size) return;
       const files = [
         ...filesIn(codec.unpack(piece, await this.#fetch(piece), this.#pathOf(piece))),
       ];
@@ -70,9 +77,6 @@ export class Bundle {
       for (const { path, content } of files)
         if (paths.has(path)) found.set(path, Buffer.from(content));
     });
-    for (const { part } of pieces)
-      if (part?.offset === 0 && paths.has(part.path))
-        found.set(part.path, (await this.get(part.path))!);
     return found;
   }
 
@@ -97,10 +101,10 @@ export class Bundle {
 
   async #unpack(
     to: string | null,
-    { signal, onProgress }: ReadOptions,
+    { signal, onProgress, omitted }: ReadOptions,
     onDamage: (error: PgorbitError, path: string) => void,
   ): Promise<void> {
-    const pieces = await this.#list();
+    const pieces = (await this.#list()).filter(({ part }) => !isFileOf(omitted, part?.path ?? ''));
     const total = pieces.reduce((sum, { bytes }) => sum + bytes, 0);
     const pool = new Pool({ ...this.#settings, stored: [] });
     let done = 0;
@@ -110,7 +114,7 @@ export class Bundle {
         signal?.throwIfAborted();
         const path = this.#pathOf(piece);
         try {
-          await pool.unpack({ piece, value: await this.#fetch(piece), path, to });
+          await pool.unpack({ piece, value: await this.#fetch(piece), path, to, omitted });
         } catch (error) {
           if (!hasCode(error, 'backup-damaged')) throw error;
           onDamage(error, path);

@@ -10,7 +10,8 @@ import { type Part, PART_BYTES, PIECE_BYTES } from './pieces.ts';
 /** A file of this size has its pieces to itself. */
 const LARGE_BYTES = PART_BYTES / 4;
 /** So do the files that are read without the others. */
-const READ_ALONE = /^(backup_manifest$|backup_label$|global\/pg_control$|pg_wal\/[^/]+$)/;
+const READ_ALONE =
+  /^(backup_manifest|backup_label|postgresql(\.auto)?\.conf|global\/(pg_control|pg_filenode\.map|1262)|pg_wal\/[^/]+)$/;
 /** On average, a new piece begins after this many small files. */
 const FILES_IN_PIECE = 512;
 

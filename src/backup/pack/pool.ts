@@ -40,6 +40,8 @@ export interface UnpackJob {
   path: string;
   /** The data directory to write to, with all its folders; null only checks the piece. */
   to: string | null;
+  /** The OIDs of the databases whose files are left out. */
+  omitted?: readonly number[] | undefined;
 }
 
 export type Job = PackJob | UnpackJob;

@@ -11,6 +11,7 @@ import { PieceCodec } from './codec.ts';
 import { filesIn, staysInside } from './entries.ts';
 import { contentOf, type Part } from './pieces.ts';
 import type { Answer, Job, PackJob, Packed, PoolSettings, UnpackJob } from './pool.ts';
+import { isFileOf } from '../database-files.ts';
 
 const settings = workerData as PoolSettings;
 const codec = new PieceCodec(settings);
@@ -23,7 +24,7 @@ function pack({ memory, length }: PackJob): Packed {
 }
 
 /** Returns when the files are written, and resolves when those of a part are flushed too. */
-function unpack({ piece, value, path, to }: UnpackJob): Promise<void> | undefined {
+function unpack({ piece, value, path, to, omitted }: UnpackJob): Promise<void> | undefined {
   const bytes = codec.unpack(
     piece,
     Buffer.from(value.buffer, value.byteOffset, value.length),
@@ -33,6 +34,7 @@ function unpack({ piece, value, path, to }: UnpackJob): Promise<void> | undefine
     // Anyone with write access to a plain repository can choose names, and this may be root.
     if (!staysInside(part.path))
       throw damaged(`${path} contains a name that leads out of the data directory`);
+    if (isFileOf(omitted, part.path)) return null;
     if (part.offset === 0 && standsFor(part.path) !== null)
       checkHeader(content, part.size, `${part.path} in ${path}`);
     return to === null ? null : write(inside(to, part.path), content, part.offset);

@@ -7,6 +7,7 @@ import { eachOf } from '../../system/each-of.ts';
 import { inside, syncTree } from '../../system/files.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { explainStore } from '../folder-store.ts';
+import { isFileOf } from '../database-files.ts';
 
 const FILES_AT_ONCE = 3;
 
@@ -17,6 +18,8 @@ export interface Destination {
   /** Called with the number of bytes written so far. */
   onProgress: (done: number) => void;
   signal: AbortSignal;
+  /** The OIDs of the databases whose files are left out. */
+  omitted?: readonly number[] | undefined;
 }
 
 export interface CopyOptions extends Destination {
@@ -46,6 +49,7 @@ export async function copyData(options: CopyOptions): Promise<void> {
       encoding: 'latin1',
     })) {
       const below = path === '' ? entry.name : `${path}/${entry.name}`;
+      if (isFileOf(options.omitted, below)) continue;
       if (entry.isDirectory()) await folder(below);
       else if (entry.isFile()) files.push(below);
       else

@@ -19,7 +19,7 @@ import { reach } from '../../system/reach.ts';
 import { socketIn } from '../../system/socket-folder.ts';
 import { inSession, type SqlSession } from '../../engine/sql.ts';
 import { recoverPastTablespaces } from '../../engine/tablespaces.ts';
-import { ifMissing, PgorbitError } from '../../system/errors.ts';
+import { errnoOf, ifMissing, PgorbitError } from '../../system/errors.ts';
 import { formatLsn, type Lsn, parseLsn } from '../../system/lsn.ts';
 import { awaitComplete, readComplete } from '../archive/complete.ts';
 import { PRIVATE_HBA } from '../../engine/isolation.ts';
@@ -57,8 +57,8 @@ export interface Recovery {
   timeline?: number;
   /** Is added to the reason in the history of the new timeline. */
   note?: string;
-  /** Removes the source's `archive_*` settings from the files, so that a copy does not write there. */
-  dropsArchiving?: boolean;
+  /** Selects the source's settings that are removed from the files. */
+  dropsSetting?: (name: string) => boolean;
   /** Settings for the recovering server only. */
   settings?: Record<string, string>;
 }
@@ -92,17 +92,17 @@ const LONGEST_SOCKET = 107;
 /** Makes restored files ready for recover(), and gives them to PostgreSQL's account. */
 export async function handOver(
   dataDir: string,
-  options: Pick<RecoverOptions, 'account' | 'dropsArchiving'>,
+  { account, dropsSetting = () => false }: Pick<RecoverOptions, 'account' | 'dropsSetting'>,
 ): Promise<void> {
   await rm(join(dataDir, 'standby.signal'), { force: true });
   await stripAutoConf(dataDir);
-  for (const name of options.dropsArchiving ? ['postgresql.conf', AUTO_CONF_FILE] : []) {
+  for (const name of ['postgresql.conf', AUTO_CONF_FILE]) {
     const before = (await readText(join(dataDir, name))) ?? '';
-    const { text, removed } = withoutSettings(before, (setting) => setting.startsWith('archive_'));
+    const { text, removed } = withoutSettings(before, dropsSetting);
     if (removed.length > 0) await replaceFile(join(dataDir, name), text);
   }
   await replaceFile(join(dataDir, 'recovery.signal'), '');
-  await giveTree(dataDir, options.account.user);
+  await giveTree(dataDir, account.user);
 }
 
 /**
@@ -330,11 +330,14 @@ async function endAtTarget({ target, system, chain }: RecoverOptions): Promise<L
   return certain !== null && certain.at >= target.ms ? certain.lsn : null;
 }
 
+/** The SQLSTATEs of a database that does not exist, and of one without its files. Waiting is in vain. */
+const NO_DATABASE = new Set(['3D000', '22023']);
+
 /** During replay the server answers "the database system is starting up". */
 const acceptsWrites = (server: PrivateServer): Promise<boolean> =>
   inSession(server.connect(), (sql) => sql.query('select where not pg_is_in_recovery()')).then(
     (rows) => rows.length > 0,
-    () => false,
+    (error: unknown) => NO_DATABASE.has(errnoOf(error) ?? ''),
   );
 
 /**

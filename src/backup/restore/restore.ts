@@ -17,6 +17,7 @@ import type { Chain } from '../chain.ts';
 import {
   type StoredProblem,
   type Verdict,
+  type VerifyOptions,
   checkData,
   outlineStored,
   verifyStored,
@@ -29,6 +30,9 @@ import { type Target, describeTarget, momentOf, positionOf, refuseTarget } from 
 import type { BackupInfo } from '../../contract/backups.ts';
 import { withOwn } from '../../system/paths/held.ts';
 import { withMemberFolder } from '../../volume/marker.ts';
+import { isFileOf } from '../database-files.ts';
+import { inSession } from '../../engine/sql.ts';
+import { makeSparseFiles, type Omission, requireWhole, withoutOmitted } from './partial.ts';
 
 export interface RestoreOptions extends Recovery {
   verdict: Verdict;
@@ -37,6 +41,9 @@ export interface RestoreOptions extends Recovery {
   onProgress: (progress: RestoreProgress) => void;
   /** Further data directories, as of ascending positions before the target (fork.ts). */
   forks?: readonly ForkOrder[];
+  /** Leaves databases out (partial.ts). If that fails, `onWhole` is called, and all are restored. */
+  omission?: Omission | undefined;
+  onWhole?: () => void;
 }
 
 export interface ForkOrder {
@@ -61,7 +68,7 @@ export async function checkRestorable(
   system: SystemFolder,
   info: BackupInfo,
   target: Target,
-  options: { signal: AbortSignal; onProgress: (done: number, total: number) => void },
+  options: Omit<VerifyOptions, 'moment'>,
 ): Promise<Verdict> {
   await refuseFuture(system, target);
   const inFolder = system.store.local('.') !== null && info.bundled === undefined;
@@ -131,26 +138,25 @@ function damaged(
  * the name of the file, and the errors of `recover`.
  */
 export async function restoreData(options: RestoreOptions): Promise<Recovered> {
-  const { system, verdict, dir, signal, onProgress } = options;
+  const { system, verdict, dir, signal, onProgress, omission } = options;
   const { lineage, chain } = verdict;
   if (chain === null)
     throw new PgorbitError('internal', 'the WAL was not checked before the restore');
   const dataDir = join(dir, 'data');
-  const sizes = lineage.map(({ info }) => info.bytes);
+  const sizes = withoutOmitted(lineage, omission).map(({ bytes }) => bytes);
   // An estimate: combined backups are about as large as the largest of them. If the backups have to
   // be fetched before they are combined, their sizes are added.
-  const aside =
-    lineage.length > 1
-      ? lineage.filter((one) => !isLocal(system, one)).map(({ info }) => info.bytes)
-      : [];
+  const aside = lineage.length > 1 ? sizes.filter((_, at) => !isLocal(system, lineage[at]!)) : [];
   const bytes = [...aside, Math.max(...sizes)].reduce((sum, size) => sum + size, 0);
   await withOwn(dir, async (held) => {
     const to = join(held, 'data');
     await makeData(system, lineage, {
       to,
       signal,
+      omitted: omission?.databases,
       onProgress: (done) => onProgress({ step: 'copy', done, total: Math.max(done, bytes) }),
     });
+    if (omission !== undefined) await makeSparseFiles(to, omission);
     await handOver(to, options);
   });
   const { forks = [] } = options;
@@ -162,12 +168,29 @@ export async function restoreData(options: RestoreOptions): Promise<Recovered> {
     exchangeDir: join(dir, 'restore'),
     chain,
     onProgress: (done, total) => onProgress({ step: 'replay', done, total }),
+    settle: async (connect) => {
+      if (omission !== undefined)
+        await inSession(connect('postgres'), (sql) => requireWhole(sql, omission));
+      await options.settle(connect);
+    },
   }).catch(async (error: unknown) => {
-    if (!(error instanceof HalfDropped)) throw error;
-    const lsn = formatLsn(await endOfLastTransaction(system, verdict.info, chain, error.replayed));
-    await withMemberFolder(dir, (held) => removeTree(join(held, 'data')));
-    return restoreData({ ...options, target: { kind: 'lsn', lsn } });
+    if (error instanceof HalfDropped) {
+      const end = await endOfLastTransaction(system, verdict.info, chain, error.replayed);
+      return restoreAgain({ ...options, target: { kind: 'lsn', lsn: formatLsn(end) } });
+    }
+    // Some records lack the image of their page, as those of hash indexes. PostgreSQL stops at them.
+    const isFinal = hasCode(error, 'usage', 'target-unreachable', 'backup-damaged', 'volume-full');
+    if (omission === undefined || isFinal || signal.aborted) throw error;
+    options.onWhole?.();
+    const whole = await checkRestorable(system, verdict.info, options.target, { signal });
+    return restoreAgain({ ...options, verdict: whole, omission: undefined });
   });
+}
+
+async function restoreAgain(options: RestoreOptions): Promise<Recovered> {
+  for (const name of ['data', ...(options.forks ?? []).map(({ dir }) => basename(dir))])
+    await withMemberFolder(options.dir, (held) => removeTree(join(held, name)));
+  return restoreData(options);
 }
 
 async function restoreFork(options: RestoreOptions, chain: Chain, order: ForkOrder): Promise<void> {
@@ -212,7 +235,10 @@ async function makeData(
   if (only === undefined) await combineFetched(system, lineage, target);
   else if (isLocal(system, only)) await copyData({ ...target, from: only.dir });
   else return fetchSound(system, only, only.info, target);
-  const [broken] = await verifyBackup(to, { signal: target.signal });
+  const [broken] = await verifyBackup(to, {
+    signal: target.signal,
+    skip: (path) => isFileOf(target.omitted, path),
+  });
   if (broken !== undefined)
     throw new PgorbitError(
       'operation-failed',
@@ -273,6 +299,11 @@ async function fetchSound(
     from: system.dataKey(one.info.label),
     folders,
   });
-  const [problem] = await checkData(system, one, { signal: target.signal }, target.to);
+  const [problem] = await checkData(
+    system,
+    one,
+    { signal: target.signal, omitted: target.omitted },
+    target.to,
+  );
   if (problem !== undefined) throw damaged(wanted, problem.message);
 }

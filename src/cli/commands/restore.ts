@@ -22,6 +22,8 @@ interface Options extends InPlaceOptions {
   as?: string;
   manifest?: string;
   takeOver?: boolean;
+  db?: string[];
+  startWorkers?: boolean;
   inPlace?: boolean;
   undo?: boolean;
   discard?: boolean;
@@ -45,6 +47,15 @@ export const define: Define = (command) => {
     .option(
       '--take-over',
       'with --manifest: take the place of the lost cluster, and resume its backups',
+    )
+    .option(
+      '-d, --db <name>',
+      'with --as: restore only this database; can be repeated',
+      (name: string, earlier: string[] = []) => [...earlier, name],
+    )
+    .option(
+      '--start-workers',
+      'let extensions such as pg_cron and pglogical work in the new cluster at once',
     )
     .option('--in-place', "replace this cluster's data, and keep the present ones aside")
     .option('--undo', 'put back the data that the last restore in place has kept')
@@ -105,6 +116,16 @@ function checkUse(backup: string, options: Options): void {
     throw new PgorbitError('usage', '--take-over needs --manifest', {
       hint: 'after a restore with --as, run `pgorbit backup --take-over --repo REPOSITORY`',
     });
+  if (options.db !== undefined && as === undefined)
+    throw new PgorbitError(
+      'usage',
+      "--db needs --as: some databases can't take a cluster's place",
+      {
+        hint: '`pgorbit undo` brings a dropped database back into its cluster',
+      },
+    );
+  if (options.startWorkers !== undefined && (as ?? manifest) === undefined)
+    throw new PgorbitError('usage', '--start-workers is for a new cluster', { hint: 'omit it' });
   if (port !== undefined && as === undefined)
     throw new PgorbitError('usage', '--port is for a new cluster', { hint: 'omit it' });
   const namesData = backup !== 'latest' || [repo, at, timeline].some((one) => one !== undefined);
@@ -121,7 +142,7 @@ async function asNewCluster(
   options: Options,
 ): Promise<void> {
   requireName(cluster, 'cluster', '--as');
-  const { port = null, at: to, timeline, before } = options;
+  const { port = null, at: to, timeline, before, db: databases } = options;
   const { parts, target, mistake } = await chooseRestore(context, options, {
     backup,
     to,
@@ -129,17 +150,25 @@ async function asNewCluster(
     before,
   });
   const { system, info } = parts[0]!;
-  const { status } = await restoreAs(context, { parts, target, cluster, port });
+  const { status } = await restoreAs(context, {
+    parts,
+    target,
+    cluster,
+    port,
+    databases,
+    startsWorkers: options.startWorkers === true,
+  });
   await rollBackPrepared(context, { cluster, group: info.group }, mistake);
   const uri = await primaryUri(context, cluster, status);
   context.out.text(
-    `Cluster ${cluster} runs with what ${info.cluster} had at ${describeTarget(target)}:\n\n  ${uri}\n\nYou can change it like any other cluster, for example with \`pgorbit --cluster ${cluster} add replica\`.\n`,
+    `Cluster ${cluster} runs with what ${info.cluster} had at ${describeTarget(target)}${databases === undefined ? '' : `, but only in ${databases.join(', ')}`}:\n\n  ${uri}\n\nYou can change it like any other cluster, for example with \`pgorbit --cluster ${cluster} add replica\`.\n`,
   );
   context.out.document({
     cluster,
     repository: system.store.where,
     backup: info,
     target,
+    ...(databases && { databases }),
     status,
     uri,
   });
@@ -157,6 +186,7 @@ async function asManifest(
   const { status, chosen } = await restoreManifest(context, options, {
     manifest,
     takeOver,
+    startsWorkers: options.startWorkers === true,
     backup,
     to,
     timeline,

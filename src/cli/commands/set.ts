@@ -102,6 +102,7 @@ const settingsOf = (group: GroupSpec): Record<string, string> =>
       ...group.settings,
       ...(group.router && { consistency: group.router.consistency }),
       ...(group.memory !== undefined && { memory: memoryText(group) }),
+      ...(group.heldWorkers && { workers: 'held' }),
       ...(group.logs && logFields(group.logs)),
     })
       .sort(([a], [b]) => a.localeCompare(b, 'en'))

@@ -6,7 +6,7 @@ import { groupAmong } from '../../decide/cluster/names.ts';
 import { whyNotInPlace } from '../../decide/cluster/restore.ts';
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
 import type { PreparedData, RestoreAction } from '../../model/restore.ts';
-import type { ClusterSpec } from '../../model/spec.ts';
+import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
 import { requireRelease } from '../../contract/release.ts';
 import { type Cluster, withCluster } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
@@ -15,6 +15,7 @@ import { awaitedAfterSwitch, followSwitch } from '../operate/switch-data.ts';
 import { placeOf } from '../../jobs/repository.ts';
 import type { StoredOptions } from '../../jobs/stored.ts';
 import { COPY_TIMEOUT_MS } from '../observe/follow.ts';
+import { activeLibraries, PRELOADED } from '../../engine/extensions.ts';
 
 /** Gets sentences about what will be lost, and throws unless the user agrees. */
 export type Confirm = (consequences: string[]) => Promise<void>;
@@ -63,7 +64,10 @@ export function restoreInPlace(
       const source = sourceOf(control, place.where, { ...options, keyFile }, wanted);
       action = { do: 'begin', source };
     }
-    await confirm(consequencesOf(cluster.name, name, wanted?.target ?? null));
+    await confirm([
+      ...consequencesOf(cluster.name, name, wanted?.target ?? null),
+      ...aboutWorkers(spec.groups[name]!),
+    ]);
     return carryOut(control, cluster, name, action);
   });
 }
@@ -98,6 +102,14 @@ const consequencesOf = (cluster: string, group: string, target: Target | null): 
   'clients are disconnected, all other members are copied again, logical slots are dropped, and subscriptions are disabled',
   'the present data are kept aside until `pgorbit restore --discard`',
 ];
+
+function aboutWorkers({ settings, heldWorkers }: GroupSpec): string[] {
+  const libraries = heldWorkers === undefined ? activeLibraries(settings[PRELOADED]) : [];
+  if (libraries.length === 0) return [];
+  return [
+    `the workers of ${libraries.join(', ')} will run on the restored data, and may repeat jobs or miss changes; to look at the data first, run \`pgorbit set workers=held\` before`,
+  ];
+}
 
 async function carryOut(
   control: Control,

@@ -18,6 +18,7 @@ export interface ManifestRestore extends Wanted {
   manifest: Manifest;
   /** Whether the cluster takes the place of its source, and resumes the backups. */
   takeOver: boolean;
+  startsWorkers: boolean;
 }
 
 /** @returns also what was restored: one entry for each group, or for each sharded cluster */
@@ -61,6 +62,7 @@ export async function restoreManifest(
       archiveAt(spec, system.store.where, control.cwd) !== undefined);
   const outcome = await restoreInto(control, manifest, chosen, {
     replacesSource: request.takeOver,
+    startsWorkers: request.takeOver || request.startsWorkers,
     continues: (part) => request.takeOver && continues(part),
   });
   return { ...outcome, chosen };

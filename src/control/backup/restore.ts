@@ -6,7 +6,7 @@ import { mkdir } from '../../system/paths/fs.ts';
 import { readDescriptions, readTimelines } from '../../backup/holdings.ts';
 import { ifDamaged } from '../../backup/info.ts';
 import { checkRestorable } from '../../backup/restore/restore.ts';
-import { copyNote } from '../../backup/restore/copy-note.ts';
+import { copyNote, onlyAPart, partialNote, partialNoteIn } from '../../backup/restore/copy-note.ts';
 import { resetSlots, settleCopy } from '../../backup/restore/settle.ts';
 import { type Target, describeTarget } from '../../backup/restore/target.ts';
 import { awaitSourceGone, takePlaceOfSource, type Waiting } from '../../backup/take-over.ts';
@@ -42,16 +42,27 @@ import type { BackupInfo } from '../../contract/backups.ts';
 import type { TimelineHistory } from '../../wal/history.ts';
 import { restoreShowing } from '../../jobs/restore/prepare.ts';
 import { COPY_TIMEOUT_MS } from '../observe/follow.ts';
+import { dropOtherDatabases, type Omission, planOmission } from '../../backup/restore/partial.ts';
+import { holdingSetting } from '../../engine/extensions.ts';
+import { settleWorkers } from './workers.ts';
 
 export interface RestoreRequest extends Chosen {
   cluster: string;
   port: number | null;
+  startsWorkers: boolean;
+  /** Absent: all. */
+  databases?: string[] | undefined;
 }
 
 /** Restores a backup as a new cluster on this machine, with one member in each group. */
 export async function restoreAs(control: Control, request: RestoreRequest): Promise<Outcome> {
-  const { parts, target, cluster } = request;
+  const { parts, target, cluster, startsWorkers, databases } = request;
   const [info, ...datanodes] = parts.map((part) => part.info) as [BackupInfo, ...BackupInfo[]];
+  if (databases !== undefined && cluster === info.cluster) throw onlyAPart(cluster);
+  if (databases !== undefined && datanodes.length > 0)
+    throw new PgorbitError('usage', 'a sharded cluster is restored with all its databases', {
+      hint: 'omit --db',
+    });
   const bin = await binOfSource(control.home, info);
   const manifest = parseManifest({
     text: restoredManifest({ ...request, bin, info, datanodes, target: describeTarget(target) }),
@@ -64,6 +75,8 @@ export async function restoreAs(control: Control, request: RestoreRequest): Prom
   return restoreInto(control, manifest, [request], {
     replacesSource: false,
     continues: () => false,
+    startsWorkers,
+    databases,
   });
 }
 
@@ -79,7 +92,7 @@ async function binOfSource(home: string, { cluster, major }: BackupInfo): Promis
 }
 
 /** What the new cluster is to its source. */
-interface Succession {
+interface Succession extends Pick<RestoreRequest, 'startsWorkers' | 'databases'> {
   /** Otherwise it must not use what the source does, such as its `archive_command`. */
   replacesSource: boolean;
   /** Whether it becomes the owner of this backup's folder in the repository. */
@@ -90,18 +103,17 @@ export const primaryIn = ({ members }: GroupSpec): MemberSpec =>
   Object.values(members).find(({ role }) => role === 'primary')!;
 
 /**
- * Creates the cluster of `manifest`, whose primaries begin with the restored data. All checks are
+ * Creates the cluster of a manifest, whose primaries begin with the restored data. All checks are
  * made before anything is created. If the data can't be restored, everything is removed again.
  */
 export async function restoreInto(
   control: Control,
-  manifest: Manifest,
+  given: Manifest,
   chosen: readonly Chosen[],
-  { replacesSource, continues }: Succession,
+  { replacesSource, continues, startsWorkers, databases }: Succession,
 ): Promise<Outcome> {
   const { home, progress, signal } = control;
-  const { spec } = manifest;
-  const { cluster } = spec;
+  const { cluster } = given.spec;
   const parts = chosen.flatMap((one) => one.parts.map((part) => ({ ...part, target: one.target })));
   const { info } = parts[0]!;
   const waiting: Waiting = { signal, onWait: (why) => progress.detail(why) };
@@ -109,6 +121,7 @@ export async function restoreInto(
     progress.step(`wait until the source has left ${system.path()}`);
     await awaitSourceGone(system, waiting);
   }
+  const omission = databases && (await planOmission(parts[0]!.system, info, databases, signal));
   const verdicts: Verdict[] = [];
   for (const part of parts) {
     progress.step(
@@ -117,12 +130,17 @@ export async function restoreInto(
     verdicts.push(
       await checkRestorable(part.system, part.info, part.target, {
         signal,
+        omitted: omission?.databases,
         onProgress: (done, total) =>
           progress.detail(`${formatBytes(done)} of ${formatBytes(total)}`),
       }),
     );
   }
+  if (verdicts.some(({ chain }) => chain?.history.parents.map(partialNoteIn).includes(cluster)))
+    throw onlyAPart(cluster);
   progress.done();
+  const manifest = await settleWorkers(control, given, parts, startsWorkers);
+  const { spec } = manifest;
   const secrets = drawSecrets(info.superuser);
   const prepare = async (clusterId: string): Promise<void> => {
     await noteSources(
@@ -139,6 +157,8 @@ export async function restoreInto(
           secrets,
           clusterId,
           replacesSource,
+          databases,
+          omission,
         }),
       );
     for (const [i, part] of parts.entries()) {
@@ -190,6 +210,8 @@ interface Making {
   secrets: SecretsDocument;
   clusterId: string;
   replacesSource: boolean;
+  databases: string[] | undefined;
+  omission: Omission | undefined;
 }
 
 /**
@@ -199,7 +221,7 @@ interface Making {
 async function makeData(
   control: Control,
   request: StoredBackup & { target: Target },
-  { spec, verdict, secrets, clusterId, replacesSource }: Making,
+  { spec, verdict, secrets, clusterId, replacesSource, databases, omission }: Making,
 ): Promise<TimelineHistory> {
   const { system, info, target } = request;
   const { home, progress } = control;
@@ -235,9 +257,13 @@ async function makeData(
     ifDamaged({ histories: [] }),
   );
   const { history } = await restoreShowing(progress, {
-    dropsArchiving: !replacesSource,
+    // A copy must not write into its source's archive, and ALTER SYSTEM must not start its workers.
+    dropsSetting: (name) =>
+      (!replacesSource && name.startsWith('archive_')) ||
+      (group.heldWorkers !== undefined && name === holdingSetting(group)),
+    omission,
     timeline: Math.max(1, ...histories.map(({ timeline }) => timeline)) + 1,
-    note: copyNote(new Date()),
+    note: copyNote(new Date()) + (databases === undefined ? '' : partialNote(info.cluster)),
     system,
     verdict,
     target,
@@ -249,6 +275,7 @@ async function makeData(
     signal: control.signal,
     settle: async (connect) => {
       if (group.archive !== null) await resetSlots(connect('postgres'));
+      if (databases !== undefined) await dropOtherDatabases(connect, databases, info.cluster);
       const disabled = await settleCopy(connect, secrets);
       if (disabled.length > 0)
         progress.warn(

@@ -179,7 +179,7 @@ export async function planEdit(
   if (key !== undefined)
     requireRelease(
       present.status.agents.filter(({ release }) => release !== null),
-      'memory-and-logs',
+      key === 'workers' ? 'held-workers' : 'memory-and-logs',
       `\`${key}\``,
     );
   const asked = await askForPlan(control, present.status, request);

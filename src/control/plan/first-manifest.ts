@@ -5,6 +5,7 @@ import type { BackupInfo } from '../../contract/backups.ts';
 import type { Inherited } from './inheritance.ts';
 import { memoryText } from '../../manifest/group-keys.ts';
 import { formatSize } from '../../manifest/units.ts';
+import { releasedSettings } from '../../engine/extensions.ts';
 
 export interface Detached {
   /** The name of the new cluster. */
@@ -40,7 +41,7 @@ export function detachedManifest(detached: Detached): string {
     ...(from.engine.bin === null ? {} : { bin: from.engine.bin }),
   };
   const settings = Object.fromEntries(
-    Object.entries(group.settings).filter(([name]) => !ARCHIVE.test(name)),
+    Object.entries(releasedSettings(group)).filter(([name]) => !ARCHIVE.test(name)),
   );
   const body = {
     cluster,
@@ -52,6 +53,7 @@ export function detachedManifest(detached: Detached): string {
         storage: 'local',
         commit: 'async',
         ...(Object.keys(settings).length === 0 ? {} : { settings }),
+        ...(group.heldWorkers && { workers: 'held' }),
         ...(group.memory !== undefined && { memory: memoryText(group) }),
         ...(group.logs && {
           logs: {

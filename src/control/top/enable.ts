@@ -8,6 +8,7 @@ import type { Change } from '../../manifest/diff.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { editManifest } from '../change/change.ts';
 import { LIMITS, withDatanodes } from './look.ts';
+import { releasedSettings } from '../../engine/extensions.ts';
 
 const SETTING = 'shared_preload_libraries';
 const LIBRARY = 'pg_stat_statements';
@@ -46,7 +47,7 @@ export async function enableStatements(
   };
   /** The new value of the setting; null if it has the library. */
   const extended = async (group: string): Promise<string | null> => {
-    const value = (await cluster.document()).spec.groups[group]?.settings[SETTING] ?? '';
+    const value = releasedSettings((await cluster.document()).spec.groups[group]!)[SETTING] ?? '';
     const libraries = librariesIn(value);
     if (libraries.some((path) => /(?:^|\/)pg_stat_statements(?:\.so)?$/.test(path))) return null;
     return libraries.length === 0 ? LIBRARY : `${value}, ${LIBRARY}`;

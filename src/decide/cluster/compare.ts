@@ -11,6 +11,7 @@ import { keepPorts } from './ports.ts';
 import { newNotifyFiles } from '../notify/targets.ts';
 import { requireRelease } from '../../contract/release.ts';
 import { refuseReserved } from '../../manifest/names.ts';
+import { withCronInWorkers } from '../../engine/extensions.ts';
 
 /**
  * The changes from `before` (null: a new cluster) to `after`. Throws `unsafe` or `remove-primary`
@@ -40,6 +41,11 @@ export function compareSpecs(
   );
   if (before !== null && status !== null && setsReinit)
     requireRelease(status.agents, 'manual-reinit', '`reinit`');
+  const holdsWorkers = Object.values(after.groups).some(
+    ({ name, heldWorkers }) => heldWorkers && !before?.groups[name]?.heldWorkers,
+  );
+  if (before !== null && status !== null && holdsWorkers)
+    requireRelease(status.agents, 'held-workers', '`workers`');
   for (const key of ['memory', 'logs'] as const) {
     const isNew = Object.values(after.groups).some(
       (group) => group[key] !== undefined && before?.groups[group.name]?.[key] === undefined,
@@ -107,7 +113,7 @@ export const scheduleWarnings = ({ groups }: ClusterSpec): string[] =>
 /** Adds the defaults that only a new cluster gets. */
 export const asNewCluster = (spec: ClusterSpec): ClusterSpec => ({
   enforceHba: true,
-  ...fitConnections(null, spec),
+  ...fitConnections(null, withCronInWorkers(null, spec)),
 });
 
 /**
@@ -123,7 +129,7 @@ export const keepChoices = (
   ...(before.enforceHba !== undefined && { enforceHba: before.enforceHba }),
   ...keepMajor(
     before,
-    keepPorts(before, fitConnections(before, wanted), agents),
+    keepPorts(before, fitConnections(before, withCronInWorkers(before, wanted)), agents),
     status && runningMajor(status),
   ),
 });

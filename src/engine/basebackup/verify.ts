@@ -19,6 +19,8 @@ export interface VerifyOptions {
   /** Called with the number of bytes read so far, and the total. */
   onProgress?: (done: number, total: number) => void;
   starts?: StartCheck;
+  /** Selects further files that are not looked at. */
+  skip?: (path: string) => boolean;
 }
 
 /** Checks the first bytes of some files, which are read for their checksums anyway. */
@@ -86,7 +88,8 @@ export async function verifyFiles(
     return [{ path: MANIFEST_FILE, kind: 'manifest', message: error.message }];
   }
   const problems: Problem[] = [];
-  const found = await files.list(isIgnored, problems);
+  const skip = (path: string): boolean => isIgnored(path) || options.skip?.(path) === true;
+  const found = await files.list(skip, problems);
   for (const path of found.keys()) {
     if (!manifest.files.has(path))
       problems.push({
@@ -100,7 +103,7 @@ export async function verifyFiles(
   for (const file of manifest.files.values()) {
     const { path } = file;
     const size = found.get(path);
-    if (isIgnored(path) || told.has(path)) continue;
+    if (skip(path) || told.has(path)) continue;
     if (size === undefined) problems.push({ path, kind: 'missing', message: `${path} is missing` });
     else if (size !== file.size)
       problems.push({

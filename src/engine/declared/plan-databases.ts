@@ -123,6 +123,7 @@ function* planExtensions({ spec, before, contents, facts, drift }: Subject): Fin
         database: spec.name,
         // With CASCADE, an extension that demands another schema gets it.
         sql: `CREATE EXTENSION IF NOT EXISTS ${extension} SCHEMA public CASCADE`,
+        createsExtension: true,
         drift: drift(before?.extensions.includes(name), `lacks the extension ${extension}`),
       };
   }

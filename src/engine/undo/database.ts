@@ -112,6 +112,8 @@ export async function bringDatabaseBack(
       'synchronous_commit=off',
       'session_replication_role=replica',
       `search_path=${former.path}`,
+      // PostGIS refuses to be created otherwise. The audit log has the creation of the database.
+      'pgaudit.log=none',
     ];
     await dumpAndRestore(
       {

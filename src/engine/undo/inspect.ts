@@ -53,9 +53,15 @@ export interface Inspection {
   /** Whether tables that exist are concerned. */
   hasLiving: boolean;
   parents: Awaited<ReturnType<typeof parentsOf>>;
+  /** The OIDs of the tables that belong to extensions, and of their indexes. */
+  extensionTables: number[];
   /** About how much the forks of the copy take, by today's size of the tables that they need. */
   forkBytes: number;
 }
+
+const EXTENSION_TABLES = `
+  with own as (select objid from pg_depend where classid = 'pg_class'::regclass and deptype = 'e')
+  table own union all select indexrelid from pg_index where indrelid in (table own)`;
 
 const MOST_NAMED = 8;
 
@@ -167,6 +173,7 @@ async function inspectDatabase(primary: SqlTarget, mistake: Mistake): Promise<In
     withInserted: false,
     hasLiving: false,
     parents: [],
+    extensionTables: [],
     forkBytes: 0,
   };
 }
@@ -250,6 +257,7 @@ export function inspect(
       withInserted,
       hasLiving: places.some(isLiving),
       parents: await parentsOf(session, existing, updated),
+      extensionTables: (await session.run(EXTENSION_TABLES)).map(Number),
       forkBytes: await forkBytesOf(session, pending),
     };
   });

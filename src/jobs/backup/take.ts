@@ -15,6 +15,7 @@ import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 import { formatBytes, formatMs } from '../../common/units.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 import { groupAmong } from '../../decide/cluster/names.ts';
+import { releasedSettings } from '../../engine/extensions.ts';
 
 export interface TakeRequest extends Pick<TakeOptions, 'extend' | 'bundling' | 'takeOver'> {
   store: Store;
@@ -38,7 +39,8 @@ export async function takeOf(
   const { spec } = await cluster.document();
   const group = await groupOf(cluster, request.group);
   const { name } = group;
-  const { settings = {}, hba, ident } = spec.groups[name] ?? {};
+  const wanted = spec.groups[name];
+  const { hba, ident } = wanted ?? {};
   const member = chooseSource(group, request.source);
   const logins = await fetchLogins(control, cluster);
   const sql = new SqlSession({
@@ -82,7 +84,7 @@ export async function takeOf(
         port: member.port,
         ...logins.replication,
       },
-      settings,
+      settings: wanted === undefined ? {} : releasedSettings(wanted),
       access: {
         ...(hba && { hba }),
         ...(ident && { ident }),

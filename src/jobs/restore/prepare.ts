@@ -22,6 +22,7 @@ import { chooseIn } from './choose.ts';
 import { describeTarget } from '../../backup/restore/target.ts';
 import type { Engine } from '../../engine/find.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
+import { RESTORES_ALL, withoutOmitted } from '../../backup/restore/partial.ts';
 
 type Base = Omit<Recovery, 'system' | 'target'> & { dir: string; timeline: number };
 
@@ -106,7 +107,9 @@ export async function restoreShowing(
   options: Omit<RestoreOptions, 'onProgress'>,
 ): Promise<Recovered> {
   const { info, lineage } = options.verdict;
-  const bytes = formatBytes(lineage.reduce((sum, one) => sum + one.info.bytes, 0));
+  const bytes = formatBytes(
+    withoutOmitted(lineage, options.omission).reduce((sum, one) => sum + one.bytes, 0),
+  );
   progress.step(
     lineage.length === 1
       ? `copy ${info.label} (${bytes})`
@@ -116,6 +119,7 @@ export async function restoreShowing(
   let began = performance.now();
   const result = await restoreData({
     ...options,
+    onWhole: () => progress.warn(RESTORES_ALL),
     onProgress: ({ step, done, total }) => {
       if (step === 'replay' && !replaying) {
         progress.step(`replay WAL to ${describeTarget(options.target)}`);

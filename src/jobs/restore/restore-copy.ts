@@ -13,6 +13,7 @@ import type { Control } from '../../common/control.ts';
 import { drawSecrets } from '../../engine/accounts.ts';
 import { formatBytes, formatMs } from '../../common/units.ts';
 import { bytesOf, type StoredBackup } from '../stored.ts';
+import { type Omission, RESTORES_ALL, withoutOmitted } from '../../backup/restore/partial.ts';
 
 /** The name of the agents' account, which every cluster has. */
 export const SUPERUSER = drawSecrets().agent.user;
@@ -26,6 +27,7 @@ interface CopySource extends StoredBackup {
   /** For the server that replays. */
   settings?: Record<string, string>;
   forks?: readonly ForkOrder[];
+  omission?: Omission | undefined;
 }
 
 /** The phases of a restore, in their order. */
@@ -36,12 +38,12 @@ export type RestorePhase = 'verify' | 'copy' | 'replay';
  * @throws `volume-full`
  */
 export async function requireRoomFor(
-  { system, info }: StoredBackup,
+  { system, info, omission }: StoredBackup & Pick<CopySource, 'omission'>,
   folder: string,
   hint: string,
   growth = 0,
 ): Promise<void> {
-  const lineage = (await lineageOf(system, info)).map((one) => one.info);
+  const lineage = withoutOmitted(await lineageOf(system, info), omission);
   await requireRoom(folder, roomFor(system.store, lineage) + growth, hint);
 }
 
@@ -73,7 +75,7 @@ export function pace(format: (count: number) => string): (done: number, total: n
 export async function restoreCopy(
   { progress, signal }: Control,
   copy: Copy,
-  { system, info, target, engine, settings = {}, forks = [] }: CopySource,
+  { system, info, target, engine, settings = {}, forks = [], omission }: CopySource,
   onPhase: (phase: RestorePhase) => void = () => undefined,
 ): Promise<{ lsn: string; time: string | null }> {
   const name = `${info.label}${info.sharded === undefined ? '' : ` of ${info.group}`}`;
@@ -96,6 +98,7 @@ export async function restoreCopy(
   report('verify');
   const verdict = await checkRestorable(system, info, target, {
     signal,
+    omitted: omission?.databases,
     onProgress: (done, total) => report('verify', done, total),
   });
   report('copy');
@@ -108,6 +111,8 @@ export async function restoreCopy(
     engine,
     settings,
     forks,
+    omission,
+    onWhole: () => progress.warn(RESTORES_ALL),
     account: copy.account,
     dir: copy.place.dir,
     logFile: copy.place.logFile,

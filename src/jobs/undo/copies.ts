@@ -11,6 +11,7 @@ import { formatLsn } from '../../system/lsn.ts';
 import { FORK_SETTINGS } from '../../backup/restore/fork.ts';
 import { restoreCopy, SUPERUSER } from '../restore/restore-copy.ts';
 import type { StoredBackup } from '../stored.ts';
+import type { Omission } from '../../backup/restore/partial.ts';
 
 /** The copy need not survive a crash, and shares its machine with a member. */
 const THROWAWAY = {
@@ -22,6 +23,7 @@ const THROWAWAY = {
 
 export interface Copying extends StoredBackup {
   engine: Engine;
+  omission: Omission | undefined;
   /** For the refusal if the machine has too little room. */
   hint: string;
 }

@@ -23,6 +23,7 @@ import { awaitScratch, markerOf } from '../restore/scratch.ts';
 import { restoreSources, type Copying } from './copies.ts';
 import { requireOwnMistake, requireUnchanged, type Primary } from './primary.ts';
 import { roomOn } from './room.ts';
+import { planOmission } from '../../backup/restore/partial.ts';
 
 export interface Scene {
   system: SystemFolder;
@@ -57,7 +58,7 @@ async function dumpTools(home: string, own: Engine, host: string): Promise<strin
  * @param growth what the replay and the forks add to the backup's data
  */
 async function meansFor(
-  { home }: Control,
+  { home, signal }: Control,
   { system, spec, host }: Scene,
   mistakes: readonly Mistake[],
   growth: number,
@@ -67,13 +68,14 @@ async function meansFor(
   const chain = await chainOf(system, info);
   for (const target of targets) refuseTarget(info, chain, target);
   const hint = `free some space there, on ${host}; with --repo, the copy is made on the machine of the command`;
-  await requireRoomFor({ system, info }, home, hint, growth);
+  const omission = await planOmission(system, info, [mistakes[0]!.databaseOid], signal);
+  await requireRoomFor({ system, info, omission }, home, hint, growth);
   const engine = await engineOfCluster(
     { ...spec.engine, version: info.major },
     { home, cluster: spec.cluster },
   );
   const bin = mistakes[0]!.kind === 'drop-database' ? await dumpTools(home, engine, host) : null;
-  return { system, info, engine, bin, hint };
+  return { system, info, engine, bin, hint, omission };
 }
 
 function inspectOwn(
@@ -100,8 +102,12 @@ export async function plan(
   const [mistake, ...earlier] = mistakes as [Mistake, ...Mistake[]];
   const common = { mistake, ...(earlier.length > 0 && { earlier }), hasLiving, merging };
   if (pending.length === 0) return { ...common, backup: null, steps, restores: false };
-  const { info } = await meansFor(control, scene, pending, growth + forkBytes);
-  const copying = `Backup ${info.label} (${formatBytes(info.bytes)}) is restored into a temporary copy on ${scene.host}, while the cluster keeps running.`;
+  const { info, omission } = await meansFor(control, scene, pending, growth + forkBytes);
+  const size =
+    omission === undefined
+      ? formatBytes(info.bytes)
+      : `${formatBytes(info.bytes - omission.bytes.at(-1)!)} without the other databases`;
+  const copying = `Backup ${info.label} (${size}) is restored into a temporary copy on ${scene.host}, while the cluster keeps running.`;
   const restores = pending.some(({ id }) => !rowsOnly.has(id));
   return { ...common, backup: info.label, steps: [copying, ...steps], restores };
 }
@@ -129,7 +135,7 @@ async function onPrimary<T>(
 async function surveyOf(
   { progress, signal }: Control,
   { system, primary }: Scene,
-  { pending, rowsOnly, parents, hasLiving }: Inspection,
+  { pending, rowsOnly, parents, hasLiving, extensionTables }: Inspection,
 ): Promise<{ surveyed: Surveyed[]; growth: number }> {
   const [mistake, other] = pending as [Mistake, Mistake | undefined];
   if (other === undefined && !hasLiving) {
@@ -137,7 +143,13 @@ async function surveyOf(
     return { surveyed: [{ mistake, before, after: null, reused: new Map() }], growth: 0 };
   }
   progress.step('find where the copy has to stop');
-  const question = { mistakes: pending, rowsOnly, parents, flushed: primary.flushed };
+  const question = {
+    mistakes: pending,
+    rowsOnly,
+    parents,
+    extensionTables,
+    flushed: primary.flushed,
+  };
   return survey(system, question, { signal, onProgress: (text) => progress.detail(text) });
 }
 

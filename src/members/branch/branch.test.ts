@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { mayHaveWorkers } from '../../engine/isolation.ts';
+import { activeLibraries } from '../../engine/extensions.ts';
 import { branchHba } from './access.ts';
 import { nextStep, type BranchFacts, type BranchStep } from './next-step.ts';
 
@@ -48,6 +48,7 @@ it("keeps the manifest's rejections, and asks all others for the password", () =
 });
 
 it('allows workers only if every preloaded library is known to be harmless', () => {
+  const mayHaveWorkers = (value: string) => activeLibraries(value).length === 0;
   expect(['\n', '"pg_stat_statements", auto_explain'].map(mayHaveWorkers)).toEqual([true, true]);
   expect(['pg_stat_statements,pg_cron', '$libdir/unknown'].map(mayHaveWorkers)).toEqual([
     false,

@@ -1,7 +1,7 @@
 /** The settings and the files with which a branch's server admits clients. */
 import { join } from 'node:path';
 import type { Copy, CopyStart } from '../../backup/copy/copy.ts';
-import { mayHaveWorkers } from '../../engine/isolation.ts';
+import { activeLibraries } from '../../engine/extensions.ts';
 import type { BranchFile } from '../../contract/copies.ts';
 import { engineOfCluster } from '../../engine/builds/chosen.ts';
 import type { Engine } from '../../engine/find.ts';
@@ -84,7 +84,7 @@ async function mayBeParallel(
       ...(user && { uid: user.uid, gid: user.gid }),
     },
   ).then(
-    ({ stdout }) => mayHaveWorkers(stdout),
+    ({ stdout }) => activeLibraries(stdout).length === 0,
     () => false,
   );
 }

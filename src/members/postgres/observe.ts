@@ -191,6 +191,8 @@ export interface InForce {
   readOnly: boolean;
   /** Whether pgorbit has the superuser's password. Determined on a primary only. */
   passwordKnown: boolean;
+  /** Where pg_cron keeps its jobs, if it is loaded and that database exists. */
+  cronDatabase?: string | null;
 }
 
 export interface ForeignSetting {
@@ -231,6 +233,7 @@ select
     (select coalesce(json_agg(json_build_object('role', a.rolname, 'database', d.datname, 'settings', s.setconfig) order by a.rolname, d.datname), '[]')
      from pg_db_role_setting s left join pg_roles a on a.oid = s.setrole left join pg_database d on d.oid = s.setdatabase) end as "sessionSettings",
   exists (select from files where name = 'default_transaction_read_only' and applied and setting ~* '^(on|t|tr|tru|true|y|ye|yes|1)$') as "readOnly",
+  (select datname from force join pg_database on datname = setting where name = 'cron.database_name' and datallowconn) as "cronDatabase",
   case when pg_is_in_recovery() then null else coalesce((select rolpassword from pg_authid where rolname = $1), '') end as verifier`;
 
 /**

@@ -21,6 +21,7 @@ import type { ServerProcess } from './server-process.ts';
 import type { PostgresClient } from './client.ts';
 import type { Configurator } from './configurator.ts';
 import { Inspector } from './top/inspector.ts';
+import { ExtensionWatch } from './extensions.ts';
 
 type Parts = MemberBase<MemberEnvironment> & {
   data: DataDirectory;
@@ -44,6 +45,7 @@ export class Observer {
   readonly inspector: Inspector;
   readonly #member: Parts;
   readonly #streams: SilentStreams;
+  readonly #extensions: ExtensionWatch;
   #isRefused = false;
   /** Whether the server has answered the last failed query with an error of its own. */
   #hasFailed = false;
@@ -61,6 +63,7 @@ export class Observer {
     const { environment, place } = member;
     this.#member = member;
     this.#streams = new SilentStreams(environment.machine.ping);
+    this.#extensions = new ExtensionWatch((database) => member.connections.forReading(database));
     this.inspector = new Inspector(
       (database) => member.connections.forReading(database),
       () => member.now(),
@@ -186,6 +189,9 @@ export class Observer {
     const changes = this.problems.look(
       { member: place.member, quorum, observation, inForce, refused, limits },
       written,
+      observation.inRecovery
+        ? []
+        : this.#extensions.look(member.orders.spec, inForce.cronDatabase ?? null, member.now()),
     );
     this.#tell(changes);
   }

@@ -66,6 +66,7 @@ export class ProblemList {
   look(
     looked: Omit<Looked, 'refusal' | 'wanted'> & { observation: Observation },
     written: string | null,
+    others: readonly Finding[] = [],
   ): Events {
     this.#initial = null;
     const { member, quorum, observation, inForce, refused, limits } = looked;
@@ -80,7 +81,7 @@ export class ProblemList {
       // Parsing pgorbit.conf is slow, and needed only if settings come from other files.
       wanted: inForce.foreign.length > 0 ? settingsIn(written ?? '') : NO_SETTINGS,
     });
-    found.push(...slotProblems(observation, this.#present));
+    found.push(...slotProblems(observation, this.#present), ...others);
     const { ages = null, counters } = observation;
     return this.#take([...found, ...wraparoundProblems(ages, counters?.oldestXmin ?? null)]);
   }

@@ -18,6 +18,7 @@ import type { RefusedSettings } from '../../contract/member-files.ts';
 import { shownRule, shownSetting } from '../../model/conceal.ts';
 import { SLOT_AT_RISK } from '../../model/slots.ts';
 import { WRAPAROUND } from '../../model/xmin.ts';
+import { PARTIAL_COPY_OF } from '../../model/restore.ts';
 
 /** A problem without the time at which it was first found. */
 export type Finding = Omit<MemberProblem, 'since'>;
@@ -209,6 +210,15 @@ function ofSessions({ role, database, settings }: SessionSettings, { quorum }: L
           level: 'info',
           message: `commits of ${sessions} are acknowledged before a majority has them, and a failover may lose them: synchronous_commit is ${value}`,
           hint,
+        },
+      ];
+    if (name === PARTIAL_COPY_OF && whose === '')
+      return [
+        {
+          code: 'partial-copy',
+          level: 'info',
+          message: `this is a partial copy: it has only some of the databases of cluster ${value}`,
+          hint: `it can't take the place of ${value}; restore without --db for that`,
         },
       ];
     if (name === 'default_transaction_read_only' && isOn(value))

@@ -10,7 +10,7 @@ const INSTALL = { at: 'engine install', skip: 'The machines do not reach the int
 
 export const sitting: Sitting = {
   fullBuild: true,
-  programs: ['pg_ctlcluster'],
+  programs: ['pg_ctlcluster', 'pg_repack'],
   scripts: [
     {
       page: 'docs/guide/builds.md',
@@ -36,6 +36,15 @@ export const sitting: Sitting = {
         { at: '--major 18', answer: 'y', after: runs(18) },
         { at: '--rollback', answer: 'y', after: runs(15) },
         { at: '--discard', answer: 'y' },
+      ],
+    },
+    {
+      page: 'docs/guide/extensions.md',
+      given: 'pgorbit destroy --yes',
+      notes: [
+        { at: 'cluster:', into: 'cat >pgorbit.yaml', after: 'pgorbit up' },
+        { at: 'workers=held', after: "query 'show max_worker_processes' | grep -x 0" },
+        { at: 'resume', after: "query 'show max_worker_processes' | grep -x 16" },
       ],
     },
   ],

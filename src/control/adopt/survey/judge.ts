@@ -274,8 +274,8 @@ const WARNINGS: readonly Row[] = [
     ({ setting }) =>
       /\bpg_cron\b/.test(setting('shared_preload_libraries')) &&
       setting('cron.use_background_workers') !== 'on' && [
-        "pg_cron's jobs keep the address and port in cron.job, which are the old server's",
-        'set cron.use_background_workers to on in the manifest, or update nodename and nodeport there after the finish',
+        "pg_cron's jobs will run on the primary, whatever nodename and nodeport in cron.job say, unless the manifest sets cron.host or turns cron.use_background_workers off",
+        'if it does, update these columns after the finish: they name the old server',
       ],
   ],
   [

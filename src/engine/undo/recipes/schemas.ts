@@ -6,6 +6,8 @@ export const SCHEMAS: Recipe[] = [
   {
     catalog: 'pg_extension',
     sql: "format('create extension %I schema %s', extname, extnamespace::regnamespace)",
+    // PostGIS refuses to have its script audited.
+    around: ["'set pgaudit.log = none'", "'reset pgaudit.log'"],
   },
   {
     catalog: 'pg_type',
