@@ -1,5 +1,5 @@
 /** What the functions that inject faults have in common. */
-import type { StatusDocument } from '../../src/model/api.ts';
+import type { MemberStatus, StatusDocument } from '../../src/model/api.ts';
 import type { Place } from '../clients/protocol.ts';
 import type { ChaosCluster } from '../cluster.ts';
 import type { ChaosHost } from '../host.ts';
@@ -23,10 +23,12 @@ export const choose = <T>(from: readonly T[], pick: number): T =>
 export function aimedAt({ cluster, status }: FaultContext, { kind, aim, pick }: Fault): ChaosHost {
   const { agents, groups } = status();
   const members = groups[0]?.members ?? [];
+  const having = (role: string): MemberStatus[] => members.filter((one) => one.role === role);
   const of: Record<Aim, readonly { host: string }[]> = {
     primary: members.filter((member) => member.name === groups[0]?.primary),
-    replica: members.filter((member) => member.role === 'replica'),
-    logger: members.filter((member) => member.role === 'logger'),
+    replica: having('replica'),
+    logger: having('logger'),
+    bystander: [...having('replica').slice(1), ...having('logger')],
     leader: agents.filter((agent) => agent.state === 'leader'),
     storage: [{ host: STORAGE }],
     any: [],

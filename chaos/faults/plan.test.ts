@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { Prng } from '../../sim/kernel/prng.ts';
 import { TOPOLOGIES, topologyOf } from '../topologies.ts';
-import { drawPlan, FAULT_KINDS, losesDisk } from './plan.ts';
+import { drawPlan, FAULT_KINDS, losesDisk, planOf } from './plan.ts';
 
 const draw = (
   seed: number,
@@ -54,4 +54,9 @@ describe('a plan of faults', () => {
       expect([[], [length]]).toContainEqual(ends);
     }
   });
+});
+
+test('a fault that is asked for lasts long enough for a write check to break its promise', () => {
+  const { faults } = planOf(new Prng(1, 'faults'), ['absent-agent'], 16_000);
+  expect(faults).toMatchObject([{ lasts: 45_000, aim: 'bystander' }]);
 });

@@ -2,7 +2,7 @@
 import type { Prng } from '../../sim/kernel/prng.ts';
 import type { Topology } from '../topologies.ts';
 
-export type Aim = 'primary' | 'replica' | 'logger' | 'leader' | 'storage' | 'any';
+export type Aim = 'primary' | 'replica' | 'logger' | 'bystander' | 'leader' | 'storage' | 'any';
 
 export type FaultKind =
   | 'kill-postgres'
@@ -197,8 +197,8 @@ const KINDS: Record<FaultKind, Kind> = {
   'lose-agent': lasting('primary'),
   'hang-agent': lasting('primary'),
   // These three last long enough for a write check to break its promise.
-  // The agent of a replica's host stays dead across a switchover.
-  'absent-agent': { ...lasting('replica'), least: 45_000 },
+  // The agent of a host that a switchover does not need stays dead across one.
+  'absent-agent': { ...lasting('bystander'), least: 45_000 },
   // The link between the primary's host and the leading agent's, or another one if they are the same.
   'broken-link': { ...lasting('primary'), least: 35_000 },
   // The machine is rebooted at the end.
@@ -305,7 +305,8 @@ function drawHiccups(random: Prng, topology: Topology, length: number): Plan {
 }
 
 /** The given faults one after the other, each at its most likely target, in equal shares of time. */
-export function planOf(random: Prng, kinds: readonly FaultKind[], length: number): Plan {
+export function planOf(random: Prng, kinds: readonly FaultKind[], longest: number): Plan {
+  const length = Math.max(longest, ...kinds.map((kind) => kinds.length * (KINDS[kind].least ?? 0)));
   const share = Math.floor(length / kinds.length);
   const faults = kinds.map((kind, i): Fault => {
     const { aims, lasts } = KINDS[kind];
