@@ -87,6 +87,15 @@ describe('a quorum group', () => {
     await cluster.waitHealthy();
   });
 
+  test('is down while new sessions can only read, and keeps its primary', async () => {
+    const checks = await checksOf('n1');
+    await cluster.cli('set', 'default_transaction_read_only=on', '--timeout', '10s');
+    await expect.poll(firstReason).toMatchObject(refusal('read-only'));
+    await expect.poll(checks).toEqual(NO_WRITES);
+    await cluster.must('set', 'default_transaction_read_only=off');
+    await expect.poll(checks).toEqual(PASSING);
+  });
+
   test('replaces a primary that refuses every login once a replica accepts them', async () => {
     const checks = await checksOf('n1');
     await expect.poll(checks).toEqual(PASSING);

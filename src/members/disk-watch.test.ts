@@ -39,3 +39,21 @@ test.skipIf(process.getuid?.() !== 0)(
     expect(watch.problems).toMatchObject([{ code: 'disk-read-only', stops: 'writes' }]);
   },
 );
+
+test('a full disk stops writes only while no table can grow', async () => {
+  const space = { freeBytes: 0, totalBytes: 2 ** 30 };
+  const member = {
+    place: { storage: 'local' },
+    orders: { record: { role: 'primary' } },
+    storage: { space: async () => space },
+  };
+  const watch = new DiskWatch(
+    () => member as never,
+    () => undefined,
+  );
+  for (const [freeMb, stops] of [[1.5], [0.1, 'writes'], [1.5, 'writes'], [10]] as const) {
+    space.freeBytes = freeMb * 2 ** 20;
+    await watch.look();
+    expect(watch.problems.map((one) => [one.code, one.stops])).toEqual([['disk-full', stops]]);
+  }
+});

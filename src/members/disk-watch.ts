@@ -33,6 +33,8 @@ export class DiskWatch {
   #told: Shortage | null = null;
   #problems: MemberProblem[] = [];
   #readOnly: MemberProblem[] = [];
+  /** Whether no table can grow. Until then, a full disk takes writes, since WAL files are reused. */
+  #isExhausted = false;
 
   /** @param changed is called when the disk has become full or read-only, and when that ends */
   constructor(member: () => MemberBase, changed: (isFull: boolean) => void) {
@@ -47,7 +49,8 @@ export class DiskWatch {
   }
 
   get problems(): MemberProblem[] {
-    return [...this.#readOnly, ...this.#problems];
+    const stops = this.#isExhausted && { stops: 'writes' as const };
+    return [...this.#readOnly, ...this.#problems.map((problem) => ({ ...problem, ...stops }))];
   }
 
   async run(signal: AbortSignal): Promise<void> {
@@ -74,12 +77,14 @@ export class DiskWatch {
     // A server that tries to create a WAL segment takes its space for a moment.
     const full = space !== null && space.freeBytes < this.segmentBytes * (wasFull ? 2 : 1) + MB;
     this.#space = space === null ? undefined : { ...space, full };
+    const wasExhausted = this.#isExhausted;
+    this.#isExhausted = full && space.freeBytes < (wasExhausted ? 2 : 1) * MB;
     const shortage = this.#judge();
     if (shortage !== this.#shortage) {
       this.#shortage = shortage;
       this.#describe(new Date().toISOString());
     }
-    if (full !== wasFull) this.#changed(full);
+    if (full !== wasFull || this.#isExhausted !== wasExhausted) this.#changed(full);
   }
 
   #noteReadOnly(isReadOnly: boolean): void {

@@ -82,6 +82,7 @@ export function findProblems(looked: Looked): Finding[] {
       level: 'warning',
       message: 'new sessions can only read: default_transaction_read_only is on',
       hint: '`pgorbit set default_transaction_read_only=off`',
+      stops: 'writes',
     });
   for (const setting of inForce.foreign) {
     const finding = foreign(setting, looked);
