@@ -149,8 +149,29 @@ test('a coordinator fails its check for a datanode only while it is cut off', as
   expect([datanode.isGivenUp, await failed()]).toEqual([false, []]);
 });
 
-test('fails the write checks while no client can write, and still admits clients', async () => {
-  const { world, refused, failed } = scene();
-  Object.assign(world, { obstacle: 'wraparound' });
+test('the check passes again when a primary answers, not when the agent is back', async () => {
+  const { world, lookAt, failed } = scene();
+  Object.assign(world, { write: false, uninformedAt: 0 });
+  await lookAt(0);
+  await lookAt(5_000);
+  world.uninformedAt = Infinity;
+  await lookAt(6_000);
+  expect(await failed()).toEqual(['write 57P03', 'split 57P03']);
+  world.write = true;
+  await lookAt(7_000);
+  expect(await failed()).toEqual([]);
+});
+
+test('the check does not wait for a silent server', async () => {
+  const { world, lookAt, failed } = scene();
+  Object.assign(world, { write: false, isLinkCut: true });
+  await lookAt(0);
+  Object.assign(world, { now: 5_000, answers: () => new Promise(() => undefined) });
+  expect(await failed()).toEqual(['write 57P03', 'split 57P03']);
+});
+
+test.each(['world', 'datanode'] as const)('an obstacle fails only write checks: %s', async (of) => {
+  const { refused, failed, [of]: servers } = scene();
+  Object.assign(servers, { obstacle: 'wraparound' });
   expect([await failed(), await refused()]).toEqual([['write 57P03', 'split 57P03'], []]);
 });

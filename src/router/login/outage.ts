@@ -36,6 +36,8 @@ export class Outage {
   readonly #now: () => number;
   /** Since when no server of a group has answered that can serve the need; null while one does. */
   readonly #since = new WeakMap<Watched, Record<Need, number | null>>();
+  /** Why a group's primary was given up. The check fails until one answers, whatever else changes. */
+  readonly #givenUp = new WeakMap<Watched, ClientError>();
   /** How long clients are held, from the pause of a major upgrade until a primary answers. */
   #upgradeMs = 0;
 
@@ -69,33 +71,41 @@ export class Outage {
    * there is none.
    * @throws ClientError
    */
-  admit(endpoint: Need | 'split'): Promise<void> {
-    return this.#require(this.#options.groups()[0]!, endpoint, FAILOVER_MS);
+  async admit(endpoint: Need | 'split'): Promise<void> {
+    const own = this.#options.groups()[0]!;
+    const need = this.#needOf(own, endpoint);
+    const refusal = this.#refusal(own, need, FAILOVER_MS);
+    // The server may have come back since the last look.
+    if (refusal !== null && !(await this.#ask(own, need))) throw refusal;
   }
 
   /**
    * The health check. Another host's router may serve the client better, so it also fails for
-   * `split` without its primary, and for a coordinator that is cut off from a datanode.
+   * `split` without its primary, and for a coordinator that is cut off from a datanode. It asks no
+   * server, since a silent one would delay the answer.
    * @throws ClientError
    */
   async check(endpoint: Need | 'split'): Promise<void> {
-    const [own, ...datanodes] = this.#options.groups();
-    // Clients are still admitted, because somebody has to mend it.
-    if (endpoint !== 'read' && own!.obstacle !== undefined)
-      throw new ClientError('57P03', `no client can write on the primary (${own!.obstacle})`);
-    await this.#require(
-      own!,
-      endpoint === 'split' && own!.namesPrimary ? 'write' : endpoint,
-      CHECK_MS,
-    );
-    await Promise.all(datanodes.map((one) => this.#require(one, 'write', Infinity)));
+    const groups = this.#options.groups();
+    for (const servers of groups) {
+      const { obstacle, namesPrimary } = servers;
+      const isOwn = servers === groups[0];
+      // Clients are still admitted, because somebody has to mend it.
+      if (endpoint !== 'read' && obstacle !== undefined)
+        throw new ClientError(
+          '57P03',
+          `no client can write on ${isOwn ? 'the primary' : 'a datanode'} (${obstacle})`,
+        );
+      const writes = !isOwn || (endpoint === 'split' && namesPrimary);
+      const need = writes ? 'write' : this.#needOf(servers, endpoint);
+      const refusal = this.#refusal(servers, need, isOwn ? CHECK_MS : Infinity);
+      if (refusal !== null) throw refusal;
+      if (need === 'write' && this.#givenUp.has(servers)) throw this.#givenUp.get(servers);
+    }
   }
 
-  async #require(servers: Watched, endpoint: Need | 'split', timeoutMs: number): Promise<void> {
-    const need = endpoint !== 'split' ? endpoint : this.#isCutOff(servers) ? 'write' : 'read';
-    const refusal = this.#refusal(servers, need, timeoutMs);
-    // The server may have come back since the last look.
-    if (refusal !== null && !(await this.#ask(servers, need))) throw refusal;
+  #needOf(servers: Watched, endpoint: Need | 'split'): Need {
+    return endpoint !== 'split' ? endpoint : this.#isCutOff(servers) ? 'write' : 'read';
   }
 
   #isCutOff({ isLinkCut }: Watched): boolean {
@@ -135,6 +145,9 @@ export class Outage {
     if (need === 'read') return;
     // While the agents are choosing a primary, sessions wait for it as long as `wait` allows.
     const isAwaited = !servers.namesPrimary && !this.#isCutOff(servers);
-    servers.giveUpPrimary(isAwaited ? null : this.#refusal(servers, need, FAILOVER_MS));
+    const refusal = isAwaited ? null : this.#refusal(servers, need, FAILOVER_MS);
+    servers.giveUpPrimary(refusal);
+    if (refusal !== null) this.#givenUp.set(servers, refusal);
+    else if (failedAt === null) this.#givenUp.delete(servers);
   }
 }
