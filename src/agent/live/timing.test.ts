@@ -186,6 +186,15 @@ describe('a failover', () => {
     expect(scene.promoted(200).timing.last).toMatchObject({ cause: 'hang', waitedMs: 15_220 });
   });
 
+  it('does not blame the network for a primary that refuses every login', () => {
+    const problem = { code: 'clients-refused', message: '', hint: '', since: '' };
+    const scene = new Watched().step(0, {
+      n1: { problems: [{ ...problem, level: 'warning', stops: 'logins' }] },
+    });
+    for (let second = 0; second < 16; second += 1) scene.step(1_000);
+    expect(scene.promoted(200).timing.last).toMatchObject({ kind: 'failover', cause: 'unknown' });
+  });
+
   it('has no figures if the leader changes in the middle, but is still known', () => {
     const scene = new Watched();
     scene.leads = null;

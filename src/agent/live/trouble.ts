@@ -4,6 +4,7 @@ import { stallOf } from '../../decide/group/stall.ts';
 import type { Cause } from '../../model/live.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import type { GroupSpec } from '../../model/spec.ts';
+import { writeObstacle } from '../../model/writes.ts';
 
 /** A group as one agent sees it at one moment. Times are by its monotonic clock, in milliseconds. */
 export interface Sight {
@@ -102,7 +103,9 @@ export function troubleOf(health: Health, sight: Sight, from: string): Trouble {
     return { cause: 'silent', since: known.length === 0 ? null : Math.max(...known) };
   }
   if (record.promotion?.operation != null) return { cause: 'request', since: now };
-  return { cause: own.report.ready ? 'cut-off' : 'unknown', since: null };
+  const { ready, disk, problems } = own.report;
+  const isSound = ready && disk?.full !== true && writeObstacle(problems) === undefined;
+  return { cause: isSound ? 'cut-off' : 'unknown', since: null };
 }
 
 /** Whether a setting lets commits be acknowledged before they are safe. */

@@ -29,3 +29,17 @@ it.each<[Reason[], Record<string, string>, string[]]>([
   const links = runbooksFor(status as unknown as StatusDocument);
   expect(links.map((link) => link.split('#')[1])).toEqual(expected);
 });
+
+it.each([
+  ['h1', 'a-link-is-broken'],
+  ['h3', 'a-member-does-not-run'],
+])('with the primary on h1, and the link from h2 to %s cut, begins with %s', (other, first) => {
+  const members = [{ name: 'n1', host: 'h1', problems: [] }];
+  const reasons = [{ code: 'member-not-streaming', severity: 'degraded' }];
+  const status = {
+    agents: [],
+    reasons: [reason('link-cut', 'h2', { other, via: 'h4' })],
+    groups: [{ state: 'degraded', primary: 'n1', reasons, members }],
+  };
+  expect(runbooksFor(status as unknown as StatusDocument)[0]).toContain(first);
+});

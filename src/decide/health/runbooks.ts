@@ -34,8 +34,17 @@ function problemsOf({ state, primary, members }: GroupStatus): Ranked[] {
 /** The one that matters most comes first. Among equals, a cause comes before its consequences. */
 export function runbooksFor(status: StatusDocument): string[] {
   const { groups, agents } = status;
+  const hasPrimary = (host: unknown): boolean =>
+    groups.some(({ primary, members }) =>
+      members.some((one) => one.name === primary && one.host === host),
+    );
+  // A link to a primary's host is the cause of what fails at its other end.
+  const ofCluster = (one: Reason): Ranked =>
+    one.code === 'link-cut' && [one.subject, one.parameters['other']].some(hasPrimary)
+      ? { code: one.code, rank: RANK.degraded }
+      : rankOf(one);
   const found = [
-    ...clusterReasons(status).map(rankOf),
+    ...clusterReasons(status).map(ofCluster),
     ...groups.flatMap((group) => [...groupReasons(group).map(rankOf), ...problemsOf(group)]),
   ];
   const cause = found.find(({ code }) => ['declared-lost', 'certificate-invalid'].includes(code));
