@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { blamesData } from '../../model/repair.ts';
-import { divergenceOf } from './divergence.ts';
+import { divergenceOf, storedPosition } from './divergence.ts';
 
 /** `2@0/10 4@0/30`: the timelines and their beginnings. */
 const lineage = (forks: string, systemIdentifier = '7') => ({
@@ -27,6 +27,18 @@ it.each([
   expect(divergenceOf(own, replayed, lineage(theirs))).toEqual(
     expected && expect.stringContaining(expected),
   );
+});
+
+it.each([
+  ['0/8', '0/0', 0, false],
+  ['0/10', '0/0', 0, true],
+  ['0/8', '0/10', 1, false],
+  ['0/8', '0/18', 1, true],
+  ['0/8', '0/18', 2, false],
+])('a checkpoint at %s, consistent from %s on timeline %i: %s', (checkpoint, lsn, on, isForked) => {
+  const control = { checkpoint, timeline: 1, minRecoveryPoint: lsn, minRecoveryTimeline: on };
+  const found = divergenceOf(lineage(''), storedPosition(control), lineage('2@0/10'));
+  expect(found !== null).toBe(isForked);
 });
 
 it('needs no replay position to find another database system', () => {

@@ -2,10 +2,12 @@
  * Compares a standby that does not stream with its upstream, by what both say about themselves: the
  * system identifier and the timeline history. This does not depend on the server's log.
  */
+import type { ControlData } from '../../engine/control.ts';
 import { foreignTarget } from '../../engine/foreign/server.ts';
 import type { WalPosition } from '../../model/position.ts';
 import type { Endpoint } from '../../model/record.ts';
-import { parseLsn } from '../../system/lsn.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import type { Lineage } from './lineage.ts';
 import type { Member } from './member.ts';
 import { sourceAt } from './source.ts';
@@ -13,6 +15,7 @@ import { sourceAt } from './source.ts';
 /** A standby that has only just got its upstream needs a moment to connect. */
 const FIRST_ASK_MS = 1_000;
 const ASK_EVERY_MS = 5_000;
+const ANSWER_MS = 3_000;
 
 /**
  * Why a standby can never continue with the WAL of its upstream; null if nothing shows that. An
@@ -42,10 +45,24 @@ export function divergenceOf(
     : null;
 }
 
+/** How far the data of a server that does not answer have come at least. Pure. */
+export function storedPosition(
+  control: Pick<
+    ControlData,
+    'checkpoint' | 'timeline' | 'minRecoveryPoint' | 'minRecoveryTimeline'
+  >,
+): WalPosition {
+  const checkpoint = parseLsn(control.checkpoint);
+  return parseLsn(control.minRecoveryPoint) > checkpoint
+    ? { timeline: control.minRecoveryTimeline, lsn: control.minRecoveryPoint }
+    : // A checkpoint that begins where another timeline does is not part of that one's history.
+      { timeline: control.timeline, lsn: formatLsn(checkpoint + 1n) };
+}
+
 export interface Comparison {
   /** See divergenceOf(). */
   divergence: string | null;
-  /** Whether the standby's replay position was known. Before it is consistent, it does not answer. */
+  /** Whether the standby's replay position was known. Its control file may be behind that. */
   isComplete: boolean;
 }
 
@@ -73,6 +90,15 @@ export class DivergenceWatch {
     return last !== null && now - last.at < 2 * ASK_EVERY_MS ? last.comparison : null;
   }
 
+  /** For a standby that has failed to start. The wait ends with the signal. */
+  async findNow(upstream: Endpoint, signal: AbortSignal): Promise<string | null> {
+    const found = await Promise.race([
+      this.#compare(upstream).catch(() => null),
+      sleep(ANSWER_MS, signal, this.#member.environment.machine.clock).then(() => null),
+    ]);
+    return found?.divergence ?? null;
+  }
+
   async #ask(upstream: Endpoint, key: string): Promise<void> {
     const member = this.#member;
     this.#asking = true;
@@ -88,12 +114,12 @@ export class DivergenceWatch {
   async #compare(upstream: Endpoint): Promise<Comparison | null> {
     const { environment, orders, observation, folder, data } = this.#member;
     const control = folder.lastLook?.control;
-    const stored =
-      control !== undefined && 'state' in control ? control.systemIdentifier : undefined;
-    const systemIdentifier = observation?.systemIdentifier ?? stored;
+    const stored = control !== undefined && 'checkpoint' in control ? control : null;
+    const systemIdentifier = observation?.systemIdentifier ?? stored?.systemIdentifier;
     if (systemIdentifier === undefined) return null;
-    const replayed =
+    const answered =
       observation?.lsn == null ? null : { timeline: observation.timeline, lsn: observation.lsn };
+    const replayed = answered ?? (stored && storedPosition(stored));
     const source = sourceAt(environment.secrets, upstream);
     const theirs = await environment.machine.askLineage({
       host: upstream.address,
@@ -101,11 +127,14 @@ export class DivergenceWatch {
       ...environment.secrets.replication,
       ...(source ? foreignTarget(source) : { remoteTls: orders.tls?.remote }),
     });
+    // A new copy may not have its history file yet.
     const forks =
-      replayed === null || replayed.timeline === 1 ? [] : await data.history(replayed.timeline);
+      replayed === null || replayed.timeline === 1
+        ? []
+        : await data.history(replayed.timeline).catch(() => []);
     return {
       divergence: divergenceOf({ systemIdentifier, forks }, replayed, theirs),
-      isComplete: replayed !== null,
+      isComplete: answered !== null,
     };
   }
 }

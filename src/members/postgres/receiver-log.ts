@@ -6,7 +6,7 @@
 import { tersely } from '../../engine/explain.ts';
 import { inSession, type Sql } from '../../engine/sql.ts';
 import { BAD_DATA, blamesData } from '../../model/repair.ts';
-import type { ErrorReport } from '../../system/errors.ts';
+import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
 import { walGone } from '../../wal/receive.ts';
 import type { Machine } from '../machine.ts';
 import type { Comparison } from './divergence.ts';
@@ -40,11 +40,12 @@ interface Upstream {
   comparison: Comparison | null;
 }
 
-const divergedFrom = (upstream: string, why: string): ErrorReport => ({
-  code: 'postgres-failed',
-  message: `the WAL of ${upstream} does not continue its own: ${why}`,
-  ...BAD_DATA,
-});
+export const divergedFrom = (upstream: string, why: string): PgorbitError =>
+  new PgorbitError(
+    'postgres-failed',
+    `the WAL of ${upstream} does not continue its own: ${why}`,
+    BAD_DATA,
+  );
 
 async function findingIn(
   log: string,
@@ -57,7 +58,7 @@ async function findingIn(
   if (removed !== undefined) return gone(removed);
   const diverged =
     (comparison?.isComplete === true ? undefined : last(DIVERGED)) ?? last(UNREADABLE);
-  if (diverged !== undefined) return divergedFrom(name, diverged);
+  if (diverged !== undefined) return divergedFrom(name, diverged).toReport();
   const refused = last(REFUSED);
   if (refused !== undefined)
     return {
@@ -101,7 +102,8 @@ export class ReceiverLog {
     const size = await this.#machine.logSize(this.#file);
     this.#seen = { progress, size };
     const divergence = upstream.comparison?.divergence ?? null;
-    this.#divergence = divergence === null ? null : divergedFrom(upstream.name, divergence);
+    this.#divergence =
+      divergence === null ? null : divergedFrom(upstream.name, divergence).toReport();
     if (seen?.progress !== progress) this.#found = null;
     else if (size > seen.size) {
       const log = tersely(await this.#machine.readTail(this.#file, seen.size));

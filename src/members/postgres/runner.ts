@@ -13,7 +13,7 @@ import { Finisher } from './after-upgrade.ts';
 import { DivergenceWatch } from './divergence.ts';
 import { FirstQuorum } from './first-quorum.ts';
 import { StaleValues } from './stale-values.ts';
-import { ReceiverLog } from './receiver-log.ts';
+import { divergedFrom, ReceiverLog } from './receiver-log.ts';
 import { Member } from './member.ts';
 import { examine, type Examined } from './examine.ts';
 import { dataProven, nextStep, type Step } from './next-step.ts';
@@ -217,6 +217,8 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   protected async take(step: Doing, signal: AbortSignal): Promise<void> {
     if (step.do === 'attach' && this.member.copies.changed) this.#forgetFailures();
     try {
+      if (step.do === 'start' && (this.failures > 0 || this.member.server.log.diedStarting))
+        await this.#refuseDiverged(signal);
       if (step.do === 'promise') await this.#promise(signal);
       else this.#attached = (await perform(this.member, step, signal)) ?? this.#attached;
       if (step.do === 'attach') this.#forgetFailures();
@@ -226,6 +228,18 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     } finally {
       this.member.nowDoing(null, { publish: false });
     }
+  }
+
+  /** A standby with another history may exit at each start, whatever its log says. */
+  async #refuseDiverged(signal: AbortSignal): Promise<void> {
+    const { goal } = this.member.orders;
+    if (goal.kind !== 'follow') return;
+    const why = await this.#divergence.findNow(goal.upstream, signal);
+    signal.throwIfAborted();
+    if (why === null) return;
+    // Otherwise that exit would count against the repaired data.
+    this.member.server.log.forgetExit();
+    throw divergedFrom(displayName(goal.upstream), why);
   }
 
   #forgetFailures(): void {

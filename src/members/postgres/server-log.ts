@@ -41,7 +41,12 @@ export class ServerLog {
     this.#died = asked ? null : this.#lastCrash === undefined ? 'starting' : 'running';
   }
 
-  /** The errors of a server that has lost its storage say nothing about its data or its settings. */
+  /** Whether the last server has exited by itself before it answered, until failedStart(). */
+  get diedStarting(): boolean {
+    return this.#died === 'starting';
+  }
+
+  /** For an exit with a known cause, such as a lost storage, which is no news about later data. */
   forgetExit(): void {
     this.#died = null;
   }
