@@ -78,6 +78,8 @@ export const memberProblem = object({
   slot: optional(text),
   /** Present if no new client can write because of it. With `logins`, none can even connect. */
   stops: optional(word<'writes' | 'logins'>()),
+  /** Present if new clients get no answer at all. */
+  unanswered: flag,
   /** When the member's agent first saw the problem, in ISO 8601 format. */
   since: text,
 });

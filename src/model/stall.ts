@@ -21,11 +21,15 @@ export type Stall = TypeOf<typeof stall>;
 /** How often an agent logs in like a client. Each attempt starts a backend process. */
 export const LOGIN_EVERY_MS = 10_000;
 
+/** Agents of earlier releases have no field `unanswered`, and end the message with these words. */
 export const UNANSWERED = 'does not answer them';
 
 /** Whether new clients wait in vain. A server that refuses them, because it is full, works. */
 export const leavesClientsWaiting = (problems: readonly MemberProblem[]): boolean =>
-  problems.some(({ code, message }) => code === 'clients-refused' && message.endsWith(UNANSWERED));
+  problems.some(
+    ({ code, message, unanswered }) =>
+      unanswered ?? (code === 'clients-refused' && message.endsWith(UNANSWERED)),
+  );
 
 export type StallKind = Stall['cause'] | 'recovery';
 
@@ -45,6 +49,7 @@ export const STALL_PROBLEMS: Record<StallKind, Omit<MemberProblem, 'since'>> = {
     level: 'warning',
     message: `new clients can't connect: the postmaster hangs, and ${UNANSWERED}`,
     hint: 'if no failover follows, `pgorbit switchover`, or kill the postmaster',
+    unanswered: true,
   },
   disk: {
     code: 'disk-stalled',

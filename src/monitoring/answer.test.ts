@@ -93,7 +93,13 @@ describe('the checks that pass', () => {
   it('on a server that leaves new clients waiting, and on one that is only full', () => {
     const hangs = { ...STALL_PROBLEMS.postmaster, since: '' };
     expect(passed(viewOf('n2', {}, { problems: [hangs] }))).toBe('/liveness');
-    const full = { ...hangs, message: "new clients can't connect: all connections are in use" };
+    const { unanswered: _, ...ofEarlierRelease } = hangs;
+    for (const problem of [ofEarlierRelease, { ...hangs, message: 'other words' }])
+      expect(passed(viewOf('n2', {}, { problems: [problem] }))).toBe('/liveness');
+    const full = {
+      ...ofEarlierRelease,
+      message: "new clients can't connect: all connections are in use",
+    };
     expect(passed(viewOf('n2', {}, { problems: [full] }))).toBe(passed(viewOf('n2')));
   });
 

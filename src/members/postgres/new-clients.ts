@@ -16,7 +16,7 @@ const CROWDED_EVERY_MS = 1_000;
 const AGAIN_MS = 500;
 
 /** Why the server refuses new clients, and what to do. */
-export type Refusal = Pick<MemberProblem, 'message' | 'hint' | 'stops'>;
+export type Refusal = Pick<MemberProblem, 'message' | 'hint' | 'stops' | 'unanswered'>;
 
 /** Opens a session like any other client, without special rights. */
 export type Connect = (database?: string) => Pick<PostgresClient, 'isInRecovery' | 'close'>;
@@ -106,6 +106,7 @@ const ACCOUNT = /^28/;
 const TIMED_OUT: Refusal = {
   message: `the server ${UNANSWERED}`,
   hint: 'a session may have locked a system catalog such as pg_authid (`select * from pg_locks where granted`)',
+  unanswered: true,
 };
 
 const ofOneDatabase = (message: string): Refusal => ({
