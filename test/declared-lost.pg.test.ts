@@ -1,13 +1,12 @@
-/** What a running cluster makes of the lock-outs in its repository. worst-day has the take-over itself. */
-import { rename, rm } from 'node:fs/promises';
-import { join } from 'node:path';
+/** What a running cluster makes of the lock-outs in S3. worst-day has the take-over, with a folder. */
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { Receiver } from '../src/agent/notify/testing/receiver.ts';
-import { openNamed } from '../src/backup/open-store.ts';
 import { lockOut } from '../src/backup/owner.ts';
 import { SystemFolder } from '../src/backup/repository.ts';
+import { TestS3 } from '../src/backup/testing/s3-server.ts';
 import { signLockOut } from '../src/common/identity/lock-out.ts';
 import type { LockOut } from '../src/model/lock-out.ts';
+import { cleanUpIn } from '../src/system/testing/fixtures.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { quorumManifest } from './support/manifest.ts';
@@ -15,8 +14,9 @@ import { BY_COMMAND } from './support/three-machines.ts';
 
 const HOSTS = ['h1', 'h2', 'h3'];
 const receiver = new Receiver();
+const cleanup = cleanUpIn(afterAll);
 let cluster: TestCluster;
-let repository: string;
+let s3: TestS3;
 let signed: LockOut;
 
 const group = async () => (await cluster.call('GET /v1/status', {})).groups[0]!;
@@ -27,14 +27,7 @@ const DOWN = {
 };
 
 async function write(statement: LockOut): Promise<void> {
-  const store = await openNamed(repository, {
-    make: false,
-    cwd: '/',
-    env: {},
-    s3: {},
-    signal: new AbortController().signal,
-  });
-  const [system] = await SystemFolder.all(store);
+  const [system] = await SystemFolder.all(s3.store());
   await lockOut(system!, { cluster: 'saved', clusterId: 'new' }, statement);
 }
 
@@ -44,10 +37,12 @@ async function restartAgents(): Promise<void> {
 }
 
 beforeAll(async () => {
-  cluster = await TestCluster.open();
-  repository = join(cluster.folder, 'backups');
+  s3 = await TestS3.start(cleanup);
+  const { bucket, prefix, endpoint } = s3.settings();
+  const keys = { PGORBIT_S3_ACCESS_KEY_ID: 'S3RVER', PGORBIT_S3_SECRET_ACCESS_KEY: 'S3RVER' };
+  cluster = await TestCluster.open({ env: { PGORBIT_S3_ENDPOINT: endpoint, ...keys } });
   const { origin } = await receiver.listen();
-  const backup = `{ to: ${repository}, full: sunday 02:30 }`;
+  const backup = `{ to: 's3://${bucket}/${prefix}', full: sunday 02:30 }`;
   await cluster.up(
     `${quorumManifest({ firstPort: cluster.firstPort, version: 18, backup })}notify: [{ url: '${origin}/json' }]\n`,
   );
@@ -80,7 +75,7 @@ test('a signed one stops the cluster, which stays down without the repository', 
   await expect.poll(group, { ...BY_COMMAND, timeout: 120_000 }).toMatchObject(DOWN);
   await expect.poll(() => alerts('declared-lost')).toContain('firing declared-lost saved');
 
-  await rename(repository, `${repository}.away`);
+  s3.fault = () => ({ kind: 'status', status: 403, code: 'AccessDenied' });
   await cluster.must('down');
   expect((await cluster.cli('status')).stdout).toMatch(
     /declared lost[^]*#the-cluster-was-declared/,
@@ -90,8 +85,7 @@ test('a signed one stops the cluster, which stays down without the repository', 
     stderr: expect.stringContaining('pgorbit resume --overrule-lock-out'),
   });
   await expect.poll(group, BY_COMMAND).toMatchObject(DOWN);
-  await rm(repository, { recursive: true, force: true });
-  await rename(`${repository}.away`, repository);
+  s3.fault = () => null;
 });
 
 test('one command overrules it for good', async () => {

@@ -20,8 +20,8 @@ import type { Needs } from '../needs.ts';
 import type { Notifier } from '../notify/notifier.ts';
 
 const EVERY_MS = 500;
-/** While there is a cause for reading, the pause between two readings doubles within these limits. */
-const PAUSE_MS = { least: 5_000, most: 60_000 };
+/** While there is a cause for reading, the time from one start to the next doubles within these limits. */
+const PAUSE_MS = { least: 5_000, most: 15_000 };
 const READ_TIMEOUT_MS = 30_000;
 
 type Watcher = Needs<'home' | 'config' | 'log' | 'tell' | 'now' | 'store' | 'view'> &
@@ -79,6 +79,7 @@ class LockOutWatch {
       return { to: archive.to, keyFile, group, systemIdentifier };
     });
     if (folders.length === 0 || now() < this.#readAt) return;
+    this.#readAt = now() + this.#pauseMs;
     const limit = new AbortController();
     void sleep(READ_TIMEOUT_MS, signal).then(() => limit.abort());
     const input = { home, cluster: config.cluster, folders };
@@ -89,7 +90,6 @@ class LockOutWatch {
       log.debug({ err }, 'could not look for a lock-out');
     }
     this.#hasRead = true;
-    this.#readAt = now() + this.#pauseMs;
     this.#pauseMs = Math.min(2 * this.#pauseMs, PAUSE_MS.most);
   }
 
