@@ -21,7 +21,7 @@ export const MOST_BYTES = 2 ** 20;
 /** A manifest has six levels. The limit keeps recursive code far from the end of the stack. */
 const DEEPEST = 32;
 /** A line with a key and a value has eight tokens, and three nodes. */
-const MOST_TOKENS = 100_000;
+const MOST_TOKENS = 50_000;
 const MOST_NODES = 50_000;
 const MOST_ALIASES = 1_000;
 /** A long text counts as several nodes. */

@@ -162,7 +162,7 @@ describe('a manifest of a hostile size', () => {
   it.each([
     ['400 kB of brackets', `a: ${'['.repeat(400_000)}`, 'nested more than 32 levels'],
     ['2 MB', 'a'.repeat(2_000_000), 'larger than 1 MB'],
-    ['100,000 keys', lines(100_000, () => 'a: 1'), 'more than 100000 YAML tokens'],
+    ['10,000 keys', lines(10_000, () => 'a: 1'), 'more than 50000 YAML tokens'],
     [
       'merges that double',
       `a0: &a0 { a: 1 }\n${lines(60, (i) => `a${i + 1}: &a${i + 1} { <<: [*a${i}, *a${i}] }`)}`,

@@ -48,12 +48,18 @@ const EXPECTED: Partial<Record<ErrorCode, string>> = {
   TAG_RESOLVE_FAILED: 'no tag: plain text, numbers, true and false',
 };
 
+/** A file is decoded and then loaded, and parsing takes most of the time of both. */
+let last: { text: string; parsed: WeakRef<Parsed> } | undefined;
+
 /**
  * Parses the text; merge keys (`<<`) are allowed. Numbers under `settings` are kept as written,
- * because there `0640` is not the same as 640.
+ * because there `0640` is not the same as 640. The result is shared, and must not be changed.
  */
 export function parse(text: string): Parsed {
+  const known = last?.text === text ? last.parsed.deref() : undefined;
+  if (known !== undefined) return known;
   const parsed = parseYaml(text);
+  last = { text, parsed: new WeakRef(parsed) };
   if (parsed.usable) keepSettingsAsWritten(parsed.doc);
   return parsed;
 }
