@@ -138,7 +138,11 @@ ${HOSTS.map((host) => `    server ${host} ${lab.machine(host).address}:${PORTS.r
     } finally {
       await mend();
     }
+    const mended = performance.now();
     await healthy();
+    console.log(
+      `${one}-${other}: healthy ${Math.round(performance.now() - mended)} ms after the cut`,
+    );
     for (const host of HOSTS) await expect.poll(() => check(host)).toBe(200);
     // A client of pgbench that gets an error is aborted, and says so.
     for (const { stderr } of await Promise.all(load.map((run) => run.stop())))

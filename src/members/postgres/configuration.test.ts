@@ -120,7 +120,9 @@ describe('configurationOf', () => {
     expect(setting('wal_receiver_timeout', { goal: primary })).toBeNull();
     expect(setting('wal_receiver_timeout')).toBe('15s');
     expect(setting('primary_conninfo')).toContain("options='-c wal_sender_timeout=10s'");
+    expect(setting('primary_conninfo')).toContain("tcp_user_timeout='10000'");
     const settings = { wal_sender_timeout: '5min' };
+    expect(setting('primary_conninfo', { settings })).not.toContain('tcp_user_timeout');
     expect(setting('primary_conninfo', { settings })).not.toContain('wal_sender_timeout');
   });
 

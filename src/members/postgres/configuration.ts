@@ -200,6 +200,8 @@ function conninfo(input: ConfigurationInput, upstream: Endpoint, name: string): 
     connect_timeout: '2',
     ...(input.settings['wal_sender_timeout'] === undefined && {
       options: `-c wal_sender_timeout=${SENDER_TIMEOUT}`,
+      // The WAL receiver ignores connect_timeout, and TCP's attempts get up to a minute apart.
+      tcp_user_timeout: '10000',
     }),
     ...KEEPALIVES,
   });
