@@ -32,6 +32,7 @@ const BENCHES: Record<string, () => Promise<{ bench: Bench }>> = {
   'router-failover': () => import('./router-failover.ts'),
   citus: () => import('./citus.ts'),
   sharding: () => import('./sharding.ts'),
+  volume: () => import('./volume.ts'),
   sharing: () => import('./sharing.ts'),
   top: () => import('./top.ts'),
 };

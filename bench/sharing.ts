@@ -1,6 +1,7 @@
 /**
  * Measures how many copies of the data a primary and three replicas occupy on btrfs, with pgorbit's
  * defaults, under TPC-B through `rw` and readers on `ro`. One copy is what the primary's files take.
+ * `--steps compact` gives the volume `compact: true`.
  */
 import { readdir, statfs } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -59,6 +60,7 @@ async function measure({ quick, only, say }: BenchContext): Promise<Row> {
         version: VERSION,
         replicas: 0,
         hosts: 1,
+        compact: only.steps === 'compact',
       }),
     );
     const uriOf = async (...which: string[]): Promise<string> =>
@@ -87,6 +89,7 @@ async function measure({ quick, only, say }: BenchContext): Promise<Row> {
       seconds,
       peakCopies: Math.max(...looks.map(({ data }) => data)),
       peakCopiesWithWal: Math.max(...looks.map(({ withWal }) => withWal)),
+      meanCopiesByDf: significant(byDf.reduce((sum, one) => sum + one, 0) / byDf.length),
       peakCopiesByDf: Math.max(...byDf),
       ...Object.fromEntries(Object.entries(used!).map(([part, bytes]) => [`${part}Bytes`, bytes])),
       reclones: (await clonesOf(cluster)) - before,
@@ -115,7 +118,7 @@ async function clonesOf(cluster: TestCluster): Promise<number> {
   return members.reduce((sum, { incarnation = 0 }) => sum + incarnation, 0);
 }
 
-async function load(uri: string, seconds: number, options: string[]): Promise<LoadResult> {
+export async function load(uri: string, seconds: number, options: string[]): Promise<LoadResult> {
   const running = startProgram(tool('pgbench'), ['-n', '-P1', `-T${seconds}`, ...options, uri]);
   const forget = cleanUpWith(async () => void (await running.stop('SIGKILL')));
   const { code, stdout, stderr } = await running.ended;
@@ -146,7 +149,7 @@ async function copiesByExtents(primary: string): Promise<{ data: number; withWal
 }
 
 /** Counts all used space except the primary's WAL, with metadata and what btrfs has not freed. */
-async function copiesByDf(primary: string): Promise<number> {
+export async function copiesByDf(primary: string): Promise<number> {
   // du counts each file once, so the second line lacks the WAL. Files may disappear meanwhile.
   const { stdout } = await runProgram('du', ['-sB1', join(primary, 'data/pg_wal'), primary]);
   const [wal, data] = stdout.split('\n').map((line) => Number.parseInt(line, 10));

@@ -236,6 +236,12 @@ export class ChaosHost {
     );
   }
 
+  /** No agent is started until the end. */
+  withholdAgent(): Promise<Undo> {
+    const nothing = async (): Promise<void> => undefined;
+    return this.#suffer('blank', nothing, nothing);
+  }
+
   /** Copies the logs, the events and a list of the WAL files. */
   async saveLogs(target: string): Promise<void> {
     await mkdir(target, { recursive: true });

@@ -17,6 +17,9 @@ export const STORAGE = 'storage';
 /** Where it has the volume: in an image file on its own disk, so that a power cut affects it. */
 export const STORED_AT = '/srv/volume';
 
+/** Where a machine has its WAL with `wal`. Faults treat this folder like a disk of its own. */
+export const WAL_AT = '/srv/wal';
+
 type Role = 'primary' | 'replica' | 'logger';
 
 interface Shape {
@@ -24,6 +27,7 @@ interface Shape {
   storage: 'local' | 'shared' | 'network';
   roles: readonly Role[];
   router?: true;
+  wal?: true;
   /** Whether the manifest has host names instead of addresses. */
   names?: true;
 }
@@ -33,6 +37,7 @@ const SHAPES = {
   routed: { storage: 'local', roles: ['primary', 'replica', 'logger'], router: true, names: true },
   'local-replicas': { storage: 'local', roles: ['primary', 'replica', 'replica'], names: true },
   five: { storage: 'local', roles: ['primary', 'replica', 'replica', 'logger', 'logger'] },
+  wal: { storage: 'local', roles: ['primary', 'replica', 'replica'], wal: true },
   shared: { storage: 'shared', roles: ['primary', 'replica', 'replica'] },
   network: { storage: 'network', roles: ['primary', 'replica', 'replica'] },
 } satisfies Record<string, Shape>;
@@ -90,6 +95,7 @@ export function manifestOf({ topology, version, addresses, volume }: ManifestInp
       ? ['    storage: shared\n    volume: main\n    commit: async']
       : ['    storage: local\n    commit: quorum']),
     '    stall_timeout: 4s',
+    ...(topology.wal ? [`    wal: ${WAL_AT}`] : []),
     ...(topology.router ? ['    router: true'] : []),
     // Small values, since the hosts have small disks.
     '    settings: { shared_buffers: 16MB, max_wal_size: 96MB, min_wal_size: 32MB, wal_keep_size: 32MB, log_connections: off }',

@@ -53,12 +53,16 @@ export interface Load {
 }
 
 /** Runs TPC-B with `clients` clients for up to `forSeconds`. */
-export function startLoad(uri: string, options: { clients?: number; forSeconds: number }): Load {
+export function startLoad(
+  uri: string,
+  options: { clients?: number; rate?: number; forSeconds: number },
+): Load {
   const clients = options.clients ?? 2;
   const running: Running = startProgram(tool('pgbench'), [
     '-n',
     '-c',
     String(clients),
+    ...(options.rate === undefined ? [] : [`--rate=${options.rate}`]),
     '-j',
     '1',
     '-T',

@@ -96,6 +96,21 @@ export const SECTIONS: Record<string, Section> = {
     ],
   },
   attach: { command: 'attach --volumes local --fs btrfs --scales 100', tables: [ATTACH] },
+  volume: {
+    command: 'volume --steps rate',
+    tables: [
+      {
+        cells: {
+          ext4: of('tps', { way: 'ext4' }),
+          btrfs: of('tps', { way: 'btrfs' }),
+          'btrfs with `wal`': of('tps', { way: 'btrfs with wal' }),
+          'ratio without': over(of('tps', { way: 'btrfs' }), of('tps', { way: 'ext4' })),
+          'ratio with': over(of('tps', { way: 'btrfs with wal' }), of('tps', { way: 'ext4' })),
+          'WAL, MB': megabytes('walBytes'),
+        },
+      },
+    ],
+  },
   sharing: {
     command: 'sharing --scales 100',
     rounds: 1,

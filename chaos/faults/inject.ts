@@ -9,7 +9,7 @@ import { AGENT_PORT, FAR, NEAR, STORAGE } from '../topologies.ts';
 import { addTemporaryMember, command } from './commands.ts';
 import { aimedAt, choose, type FaultContext } from './context.ts';
 import { losesDisk, type Fault, type FaultKind } from './plan.ts';
-import { cutPower, revertDisk, secondFailure, wipe } from './power.ts';
+import { cutPower, loseFolder, revertDisk, secondFailure, wipe } from './power.ts';
 import { fillServer, pauseReplay, slowReplay, thenDisconnect, writeBulk } from './servers.ts';
 
 const BREATH_MS: readonly [number, number] = [150, 2_000];
@@ -72,6 +72,10 @@ const STARTS: Record<FaultKind, Start> = {
   'power-cut-all': (scene) => cutPower(scene, scene.cluster.hosts),
   'revert-disk': (scene) => revertDisk(scene, scene.fault, scene.host, [scene.host]),
   'revert-all-off': (scene) => revertDisk(scene, scene.fault, scene.host, scene.cluster.hosts),
+  'revert-wal': (scene) => loseFolder(scene, scene.host, 'wal', scene.fault),
+  'revert-data': (scene) => loseFolder(scene, scene.host, 'data', scene.fault),
+  'wipe-wal': (scene) => loseFolder(scene, scene.host, 'wal', null),
+  'wipe-data': (scene) => loseFolder(scene, scene.host, 'data', null),
   wipe: (scene) => wipe(scene, scene.host),
   'cut-storage': (scene) => block(scene, ...bothWays([scene.host], [storageOf(scene)])),
   'cut-agents': (scene) =>

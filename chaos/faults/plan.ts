@@ -30,6 +30,10 @@ export type FaultKind =
   | 'revert-disk'
   | 'revert-all-off'
   | 'wipe'
+  | 'revert-wal'
+  | 'revert-data'
+  | 'wipe-wal'
+  | 'wipe-data'
   | 'block-port'
   | 'freeze-disk'
   | 'stop-postmaster'
@@ -110,6 +114,14 @@ const PRIMARY_MOSTLY: Kind['aims'] = [
 const machines = (topology: Topology): boolean => topology.storage !== 'shared';
 const network = (topology: Topology): boolean => topology.storage === 'network';
 
+/** A member loses the disk of its WAL, or that of its data. */
+const ONE_OF_TWO: Kind = {
+  weight: 40,
+  aims: PRIMARY_MOSTLY,
+  needs: ({ wal }) => wal === true,
+  losesDisk: true,
+};
+
 const HICCUP: Kind = { weight: 2, aims: HOSTS, lasts: [1_000, 3_000], isHiccup: true };
 /** The time from the beginning of a hiccup to that of the next one, in a round of hiccups. */
 const HICCUP_EVERY_MS = 8_000;
@@ -164,6 +176,10 @@ const KINDS: Record<FaultKind, Kind> = {
   // The disk is reverted while all machines are off, so that there is no failover before it returns.
   'revert-all-off': { weight: 6, aims: PRIMARY_MOSTLY, needs: machines, losesDisk: true },
   wipe: { weight: 6, aims: HOSTS, needs: machines, losesDisk: true },
+  'revert-wal': ONE_OF_TWO,
+  'revert-data': ONE_OF_TWO,
+  'wipe-wal': ONE_OF_TWO,
+  'wipe-data': ONE_OF_TWO,
   'block-port': { weight: 6, aims: PRIMARY_MOSTLY, lasts: [4_000, 20_000] },
   'freeze-disk': { weight: 6, aims: HOSTS, lasts: [4_000, 20_000], needs: machines },
   'stop-postmaster': { weight: 6, aims: PRIMARY_MOSTLY, lasts: [4_000, 20_000] },

@@ -7,6 +7,7 @@ import type { Lab } from '../machines/lab.ts';
 import type { Undo } from '../machines/network.ts';
 import type { FaultContext } from './context.ts';
 import type { Fault } from './plan.ts';
+import { CLUSTER, WAL_AT } from '../topologies.ts';
 
 /** How long `host replace` may be refused, for instance until there has been a failover. */
 const REPLACE_MS = 60_000;
@@ -68,6 +69,39 @@ export async function revertDisk(
   await host.machine.revert();
   context.note(`the disk of ${host.name} is reverted`);
   return boot;
+}
+
+/**
+ * Cuts the power, and lets the machine return without its member's WAL, or without its data.
+ * @param reverts if given, they are replaced by those from the beginning of this fault
+ */
+export async function loseFolder(
+  context: FaultContext,
+  host: ChaosHost,
+  what: 'wal' | 'data',
+  reverts: Fault | null,
+): Promise<Undo> {
+  const { machine, name } = host;
+  const member = name.replace('h', 'n');
+  const folder =
+    what === 'wal' ? WAL_AT : `${machine.home}/${CLUSTER}/${name}/members/main/${member}/storage`;
+  const shell = async (script: string): Promise<void> => {
+    // Another fault may cut the power at any time.
+    while (!host.isOn || (await machine.run(['sh', '-c', `${script}; sync`, folder])).code !== 0)
+      await sleep(200);
+  };
+  // The counter comes first, so that it is no newer than the files, as in a snapshot.
+  const SAVE =
+    'mkdir saved; (cd "$0" && find . -name wal.json -exec cp -a --parents {} /srv/saved ";"); cp -an "$0/." saved';
+  await shell(`rm -rf saved; ${reverts === null ? ':' : SAVE}`);
+  if (reverts !== null) await sleep(reverts.lasts * (0.3 + 0.6 * reverts.pick[1]));
+  const supervise = await host.withholdAgent();
+  await (
+    await cutPower(context, [host])
+  )();
+  await shell('rm -rf "$0"; mv saved "$0"');
+  context.note(`${name} has ${reverts === null ? 'lost' : 'an older copy of'} ${folder}`);
+  return supervise;
 }
 
 /** Destroys the host's machine. At the end, the operator puts an empty one in its place. */

@@ -18,6 +18,7 @@ import { positionOnDisk } from './wal.ts';
 import type { PromiseFile } from '../../src/contract/member-files.ts';
 
 const TAIL_LINES = 3;
+const notSimulated = (): Promise<never> => Promise.reject(new Error('a WAL disk is not simulated'));
 
 export function machineOf(agent: ModelAgent): Machine {
   const { world } = agent;
@@ -55,6 +56,16 @@ export function machineOf(agent: ModelAgent): Machine {
       freeBytes: world.disksFull.has(disks.at(dir)?.marker.member ?? '') ? 0 : 1e12,
       totalBytes: 1e12,
     }),
+    // No simulated manifest has `wal`.
+    walDisk: {
+      readPlace: async () => null,
+      faultOf: notSimulated,
+      raiseCounter: notSimulated,
+      moveWal: notSimulated,
+      requireWholeWal: async () => {},
+      settleMove: async () => {},
+      disownWal: async () => {},
+    },
     isReadOnly: async () => false,
     withRoom: (_dir, _bytes, work) => work(),
     diskUsage: async () => null,

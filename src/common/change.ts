@@ -47,7 +47,9 @@ export function wantedBy(
       : compareSpecs(before, spec, status);
   if (request.spec === undefined) refuseImages(before, spec);
   const keys = changes.flatMap(({ needs, field }) =>
-    field === 'workers' || (needs === 'restart' && field !== null && isGroupKey(field))
+    field === 'workers' ||
+    field === 'wal' ||
+    (needs === 'restart' && field !== null && isGroupKey(field))
       ? field
       : [],
   );

@@ -44,6 +44,33 @@ export const MARKER = format({
 });
 export type Marker = Decoded<typeof MARKER>;
 
+const walFolder = object({
+  path: text,
+  /** The mount point of its file system, when it was created. */
+  mount: text,
+});
+export type WalFolder = TypeOf<typeof walFolder>;
+
+/** wal.json in the folder of a member whose WAL is on another disk (volume/wal-disk/marks.ts). */
+export const WAL_PLACE = format({
+  version: 1,
+  schema: object({
+    format: oneOf(1),
+    /** Null stands for the data directory. */
+    folder: nullable(walFolder),
+    /** Present during a move. */
+    next: optional(nullable(walFolder)),
+    counter: number,
+  }),
+});
+export type WalPlace = Decoded<typeof WAL_PLACE>;
+
+/** wal.json in the folder on that disk, with the folder's name. */
+export const WAL_MARK = format({
+  version: 1,
+  schema: object({ format: oneOf(1), name: text, counter: number }),
+});
+
 /** `fenced`: the term in which another member took over. */
 export const FENCE_MARK = format({ version: 1, schema: object({ term: number }) });
 

@@ -43,11 +43,13 @@ const FEATURES = {
   notify: '0.4.0',
   'always-triggers': '0.5.0',
   'held-workers': '0.5.0',
+  'wal-disk': '0.5.0',
+  compaction: '0.5.0',
   'notify-ca': '0.5.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;
-type Feature = keyof typeof FEATURES;
+export type Feature = keyof typeof FEATURES;
 
 /** A host and the release of its agent; null if that is not known. */
 export interface HostRelease {

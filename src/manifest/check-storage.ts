@@ -16,6 +16,12 @@ export function* checkVolumes({ spec, isValid }: CheckInput): Problems {
       (one) => one.path === volume.path && mayBeOn(spec, one, volume.host),
     )?.name;
     earlier.push(volume);
+    if (volume.compact && (volume.host !== undefined || !['auto', 'btrfs'].includes(volume.driver)))
+      yield inKey(
+        ['volumes', volume.name, 'compact'],
+        'only a btrfs volume without `host` can be compacted',
+        'no `compact`',
+      );
     if (other !== undefined)
       yield inValue(
         path,
@@ -151,4 +157,27 @@ export function machineOf(address: string): string {
   return /^127\.|^::1$|^localhost\.?$/i.test(address)
     ? 'this machine'
     : address.toLowerCase().replace(/\.$/, '');
+}
+
+/** Checks `wal` of groups and members. */
+export function* checkWal({ spec, isValid }: CheckInput): Problems {
+  const data = [...membersOf(spec)].flatMap(({ member }) => member.path ?? []);
+  const volumes = Object.values(spec.volumes).map(({ path }) => path);
+  for (const group of Object.values(spec.groups))
+    for (const member of [undefined, ...Object.values(group.members)]) {
+      const { wal } = member ?? group;
+      const at = ['groups', group.name, ...(member ? ['members', member.name] : []), 'wal'];
+      if (wal === undefined || !isValid(...at)) continue;
+      const around = [...data, ...volumes].find((one) => holds(one, wal));
+      if (member?.role === 'logger')
+        yield inKey(at, 'a logger has nothing but WAL', '`path: FOLDER`');
+      else if (spec.volumes[group.volume ?? '']?.host !== undefined && member?.role !== 'standby')
+        yield inKey(
+          at,
+          "on a network volume, a failover must find the primary's WAL on the storage host",
+          'no `wal`',
+        );
+      else if (around !== undefined)
+        yield inValue(at, `${wal} is inside ${around}, which has data`, 'a folder on another disk');
+    }
 }

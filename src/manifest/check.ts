@@ -9,7 +9,13 @@ import { checkBackup } from './check-backup.ts';
 import { checkCommit } from './check-commit.ts';
 import { checkDuties } from './check-duties.ts';
 import { checkSources } from './check-source.ts';
-import { checkFolders, checkGroupVolumes, checkOwnStorage, checkVolumes } from './check-storage.ts';
+import {
+  checkFolders,
+  checkGroupVolumes,
+  checkOwnStorage,
+  checkVolumes,
+  checkWal,
+} from './check-storage.ts';
 import { checkDeclared } from './declared.ts';
 import { NAME, checkNames } from './names.ts';
 import { checkNotify } from './notify.ts';
@@ -38,6 +44,7 @@ export function checkConsistency(subject: CheckInput): Problem[] {
     inGroups(checkGroupVolumes),
     inGroups(checkOwnStorage),
     checkFolders,
+    checkWal,
     inGroups(checkSources),
     inGroups(checkDuties),
     inGroups(checkCommit),

@@ -234,6 +234,7 @@ function volumeChanges(b: VolumeSpec, a: VolumeSpec): Change[] {
       reason: `the data of the members are ${b.host === undefined ? 'in folders, not in images' : `on ${b.host}`}`,
       instead: `${b.host === undefined ? 'omit `host`' : `restore \`host: ${b.host}\``}; to move the data, set up a standby site on the new volume, and switch over to it`,
     }),
+    ...compare('compact', String(b.compact ?? false), String(a.compact ?? false)),
     ...compare('path', b.path, a.path, {
       reason: 'the data of the members are in the old folder',
       instead: 'restore the old path, or add another volume with the new path',
@@ -280,6 +281,7 @@ function groupChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[
         field === 'backup.key_file' ? refuseKey(b, a) : null,
       ),
     ),
+    ...compare('wal', b.wal ?? 'none', a.wal ?? 'none', 'restart'),
     ...logChanges(b, a),
     ...settingChanges(b, a, major),
     ...declaredChanges(b, a),
@@ -511,6 +513,7 @@ function memberChanges(group: string, b: MemberSpec, a: MemberSpec): Change[] {
     }),
     ...stays('volume', b.volume, a.volume, "the group's"),
     ...stays('path', b.path, a.path, "the agent's home"),
+    ...compare('wal', b.wal ?? "the group's", a.wal ?? "the group's", 'restart'),
     ...compare('source', b.source ?? 'primary', a.source ?? 'primary'),
     ...compare('rate', rateText(b.rate), rateText(a.rate)),
     ...compare('promote', String(b.promote ?? true), String(a.promote ?? true)),

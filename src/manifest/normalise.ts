@@ -138,6 +138,7 @@ function volume(name: string, value: unknown, baseDir: string): VolumeSpec {
     path: resolve(baseDir, text(value) ?? text(full['path']) ?? ''),
     driver: (text(full['driver']) as DriverName | 'auto' | undefined) ?? VOLUME.driver,
     size: size === undefined ? VOLUME.size : parseSize(size),
+    ...(full['compact'] === true && { compact: true }),
   };
 }
 
@@ -153,6 +154,7 @@ function group(name: string, value: Mapping, onlyHost: string, baseDir: string):
     volume: text(value['volume']) ?? null,
     commit: (text(value['commit']) as Commit | undefined) ?? GROUP.commit,
     settings: settings(value['settings']),
+    ...walOf(value, baseDir),
     ...(value['memory'] !== undefined && { memory: bytes(value['memory']) ?? ('auto' as const) }),
     ...(value['logs'] !== undefined && { logs: logs(value['logs']) }),
     ...lines('hba', value['pg_hba']),
@@ -340,6 +342,11 @@ function shardingOf(
   };
 }
 
+function walOf(value: Mapping, baseDir: string): { wal?: string } {
+  const wal = text(value['wal']);
+  return wal === undefined ? {} : { wal: resolve(baseDir, wal) };
+}
+
 function memberOf(name: string, value: unknown, onlyHost: string, baseDir: string): MemberSpec {
   const full = mapping(value);
   const path = text(full['path']);
@@ -352,6 +359,7 @@ function memberOf(name: string, value: unknown, onlyHost: string, baseDir: strin
     port: number(full['port']) ?? null,
     volume: text(full['volume']) ?? MEMBER.volume,
     path: path === undefined ? MEMBER.path : resolve(baseDir, path),
+    ...walOf(full, baseDir),
     source: text(full['source']) ?? MEMBER.source,
     rate: bytes(full['rate']) ?? MEMBER.rate,
     ...(full['promote'] === false && { promote: false }),

@@ -93,6 +93,12 @@ const Volume = shortOrMapping(volumePath, 'a folder, or `{ host, path, driver, s
       `How members are cloned: btrfs (snapshots), reflink (XFS, OCFS2, NFS 4.2), copy (any file system, slow), or auto (the best one that works). Default ${VOLUME.driver}.`,
     )
     .optional(),
+  compact: z
+    .boolean({ error: 'true or false' })
+    .describe(
+      'On btrfs: rewrite a part of the most wasteful files before each round of reclones. Default false.',
+    )
+    .optional(),
   size: z
     .string({ error: 'a size with its unit: `10GB`' })
     .refine((s) => parseSize(s) !== null, { error: 'a size in kB, MB, GB or TB: `10GB`' })
@@ -119,6 +125,10 @@ const Member = shortOrMapping(role, 'a role, or `{ host, role, port }`', {
   path: path(
     'a folder',
     "The folder of a member with local storage, absolute or relative to the manifest. Default: a folder in the agent's home.",
+  ).optional(),
+  wal: path(
+    'a folder',
+    "The folder on another disk for this member's WAL. Default: that of the group.",
   ).optional(),
   source: name('source')
     .describe(
@@ -382,6 +392,10 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
       'What happens when a member can only be repaired by a new copy. automatic: it is copied again. manual: it keeps its data until `pgorbit reinit`. Default automatic.',
     )
     .optional(),
+  wal: path(
+    'a folder',
+    'A folder on another disk, below which each server keeps its WAL. Default: the WAL is in the data directory.',
+  ).optional(),
   workers: z
     .enum(['running', 'held'], { error: 'the state of the background workers' })
     .describe(

@@ -10,7 +10,7 @@ export interface WalHolder {
 }
 
 /** `home-low` concerns the disk of the member's log and of its agent, if the data are elsewhere. */
-export type Shortage = 'full' | 'low' | 'home-low';
+export type Shortage = 'full' | 'low' | 'wal-low' | 'home-low';
 
 const MB = 2 ** 20;
 const LOW = { ofDisk: 0.2, bytes: 10_240 * MB, ofFiles: 0.25 };
@@ -46,7 +46,9 @@ export function diskProblem(
   usage: DiskUsage | null,
   holder: WalHolder | null,
   isLogger = false,
+  isOfWal = false,
 ): Finding {
+  const disk = isOfWal ? 'the disk of its WAL' : 'the disk';
   const free = `${formatBytes(space.freeBytes)} of ${formatBytes(space.totalBytes)}`;
   if (shortage === 'home-low')
     return {
@@ -64,10 +66,10 @@ export function diskProblem(
     ? {
         code: 'disk-full',
         level: 'warning',
-        message: `the disk is full: writes fail, and PostgreSQL may stop${taken}`,
+        message: `${disk} is full: writes fail, and PostgreSQL may stop${taken}`,
         hint,
       }
-    : { code: 'disk-low', level: 'info', message: `the disk has only ${free} free${taken}`, hint };
+    : { code: 'disk-low', level: 'info', message: `${disk} has only ${free} free${taken}`, hint };
 }
 
 /** The largest part comes first. */

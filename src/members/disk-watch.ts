@@ -8,6 +8,7 @@ import { inStep, sleep } from '../system/lifecycle.ts';
 import type { MemberBase } from './base.ts';
 import { diskProblem, isLow, READ_ONLY, type Shortage, type WalHolder } from './disk-problems.ts';
 import { compareProblems } from './postgres/problems.ts';
+import { WAL_FILE } from '../volume/wal-disk/marks.ts';
 
 const EVERY_MS = 1_000;
 const READ_ONLY_ROUNDS = 3;
@@ -22,6 +23,9 @@ export class DiskWatch {
   /** What the member's runner has last learned from its server. */
   segmentBytes = 16 * MB;
   walHolder: WalHolder | null = null;
+  /** Set if the WAL is on a disk of its own. */
+  walFolder: string | null = null;
+  #walSpace: DiskSpace | null = null;
   readonly #member: () => MemberBase;
   readonly #changed: (isFull: boolean) => void;
   #space: DiskReport | undefined;
@@ -65,7 +69,10 @@ export class DiskWatch {
       await this.look();
       // An image that is lost would block the thread that opens a file on it.
       if (place.storage !== 'network' && round % READ_ONLY_ROUNDS === 0)
-        this.#noteReadOnly(await machine.isReadOnly(place.dir));
+        this.#noteReadOnly(
+          (await machine.isReadOnly(place.dir)) ||
+            (this.walFolder !== null && (await machine.isReadOnly(this.walFolder, WAL_FILE))),
+        );
       if (this.#isDue(clock.now())) void this.#measure(signal);
       await sleep(inStep(EVERY_MS, clock.now()), signal, clock);
     }
@@ -73,9 +80,14 @@ export class DiskWatch {
 
   async look(): Promise<void> {
     const space = await this.#member().storage.space();
+    const { diskSpace } = this.#member().environment.machine;
+    this.#walSpace =
+      this.walFolder === null ? null : await diskSpace(this.walFolder).catch(() => null);
     const wasFull = this.#space?.full ?? false;
     // A server that tries to create a WAL segment takes its space for a moment.
-    const full = space !== null && space.freeBytes < this.segmentBytes * (wasFull ? 2 : 1) + MB;
+    const full = [space, this.#walSpace].some(
+      (one) => one !== null && one.freeBytes < this.segmentBytes * (wasFull ? 2 : 1) + MB,
+    );
     this.#space = space === null ? undefined : { ...space, full };
     const wasExhausted = this.#isExhausted;
     this.#isExhausted = full && space.freeBytes < (wasExhausted ? 2 : 1) * MB;
@@ -105,19 +117,27 @@ export class DiskWatch {
     const wasLow = this.#shortage !== null;
     const isLocal = this.#member().place.storage === 'local';
     if (space !== undefined && isLocal && isLow(space, this.#usage, wasLow)) return 'low';
+    if (this.#walSpace !== null && isLow(this.#walSpace, null, wasLow)) return 'wal-low';
     return home !== null && isLow(home, null, wasLow) ? 'home-low' : null;
   }
 
   /** The figures change only with a measurement, because each new message causes a decision. */
   #describe(since: string): void {
     const shortage = this.#shortage;
-    const space = shortage === 'home-low' ? this.#homeSpace : this.#space;
+    const isOfWal =
+      shortage === 'wal-low' ||
+      (shortage === 'full' && (this.#walSpace?.freeBytes ?? Infinity) < this.#space!.freeBytes);
+    const space = isOfWal
+      ? this.#walSpace
+      : shortage === 'home-low'
+        ? this.#homeSpace
+        : this.#space;
     // Clones share their blocks, so their sizes do not add up.
-    const usage = this.#member().place.storage === 'local' ? this.#usage : null;
+    const usage = this.#member().place.storage === 'local' && !isOfWal ? this.#usage : null;
     const isLogger = this.#member().orders.record.role === 'logger';
     this.#problems =
       shortage && space
-        ? [{ ...diskProblem(shortage, space, usage, this.walHolder, isLogger), since }]
+        ? [{ ...diskProblem(shortage, space, usage, this.walHolder, isLogger, isOfWal), since }]
         : [];
   }
 

@@ -91,6 +91,8 @@ import { refuseBadSettings } from '../engine/refused-settings.ts';
 import type { EngineSpec, GroupSpec } from '../model/spec.ts';
 import { withRoom } from '../system/reserve.ts';
 import { collectorEnded, makeCollectorFiles } from '../engine/logging.ts';
+import { faultOf, raiseCounter, readPlace, requireWholeWal } from '../volume/wal-disk/marks.ts';
+import { disownWal, moveWal, settleMove } from '../volume/wal-disk/move.ts';
 
 const kept = new KeptReads();
 
@@ -131,7 +133,8 @@ export const MACHINE = {
   readSpace,
   /** The space of the file system on which a path is, or would be created. */
   diskSpace,
-  isReadOnly: (dir: string): Promise<boolean> => isOnReadOnlyDisk(join(dir, MARKER_FILE)),
+  isReadOnly: (dir: string, file = MARKER_FILE): Promise<boolean> =>
+    isOnReadOnlyDisk(join(dir, file)),
   withRoom,
   /** Null if the member has no data directory. */
   async diskUsage(
@@ -208,6 +211,7 @@ export const MACHINE = {
   readTail,
   makeCollectorFiles,
   collectorEnded,
+  walDisk: { readPlace, faultOf, raiseCounter, requireWholeWal, moveWal, settleMove, disownWal },
 
   // ------------------------------------------------------------------ processes
 

@@ -270,6 +270,10 @@ const volumeStatus = object({
     }),
   ),
   used: optional(described(usedBytes, 'only from `volume du`, and if the volume can clone')),
+  copies: optional(
+    described(number, 'the used space by `df`, as a multiple of one member of each group'),
+  ),
+  waste: optional(described(number, '`used.unreferenced`, if that is a quarter of the used space')),
   unmeasured: optional(described(texts, 'members that are not in `members` and the sums yet')),
   warning: textOrNull,
   isFilling: optional(described(boolean, 'whether `warning` is about a lack of space')),

@@ -140,7 +140,8 @@ export type ChangeProgress = TypeOf<typeof changeProgress>;
 const changeTask = variants({
   switchover: { id: text, group: text, to: text },
   /** Without `all`, only the members that report a pending restart are restarted. */
-  restart: { id: text, group: text, all: boolean, primaryFirst: boolean },
+  /** `members` are restarted even before they report that they need it. */
+  restart: { id: text, group: text, all: boolean, members: optional(texts), primaryFirst: boolean },
 });
 export type ChangeTask = TypeOf<typeof changeTask>;
 

@@ -75,6 +75,8 @@ const volumeSpec = object({
    * existing file system.
    */
   size: numberOrNull,
+  /** True if a part of each primary is rewritten before each round of reclones. Absent otherwise. */
+  compact: optional(boolean),
 });
 export type VolumeSpec = TypeOf<typeof volumeSpec>;
 
@@ -88,6 +90,8 @@ const memberSpec = object({
   volume: textOrNull,
   /** An absolute path for a member with local storage; null: a folder in the agent's home. */
   path: textOrNull,
+  /** Overrides `wal` of the group. */
+  wal: optional(text),
   /**
    * The preferred source of a standby's WAL: the name of a member or a role. While it is
    * unavailable the standby follows the primary. Null: the primary.
@@ -264,6 +268,8 @@ export const groupSpec = object({
   commit,
   /** PostgreSQL settings by name. Values are written as in postgresql.conf, but without quotes. */
   settings: map(text),
+  /** An absolute path, below which each server keeps its WAL. Absent: in its data directory. */
+  wal: optional(text),
   /** With `workers: held`: whose they are, and the manifest's value of the setting that holds them. */
   heldWorkers: optional(object({ libraries: texts, replaced: textOrNull })),
   /** The memory of each server in bytes. Absent: no settings are derived from the machine. */

@@ -2,7 +2,7 @@
  * How the kinds of storage differ, for decisions. They ask for a property here, never for the name
  * of the kind. The operations on storage are in members/storage.
  */
-import type { Storage } from './spec.ts';
+import type { GroupSpec, Storage } from './spec.ts';
 
 /** A member's storage. A group on a network volume has `shared`, which has the same properties. */
 export type StorageKind = Storage | 'network';
@@ -29,3 +29,9 @@ const TRAITS: Readonly<Record<StorageKind, StorageTraits>> = {
 
 /** The properties of the storage of a group, or of a member's place. */
 export const traitsOf = ({ storage }: { storage: StorageKind }): StorageTraits => TRAITS[storage];
+
+/** The folder below which a member is to keep its WAL; null for its data directory. */
+export const walRootOf = (group: GroupSpec, member: string): string | null =>
+  group.members[member]?.role === 'logger'
+    ? null
+    : (group.members[member]?.wal ?? group.wal ?? null);

@@ -151,6 +151,8 @@ export function useReserve(dir: string): Pick<Reserve, 'fill'> {
   return reserve;
 }
 
+export const forgetReserve = (dir: string): void => void reserves.delete(dir);
+
 /** For the environment of a program that calls inheritReserve(). */
 export function reserveVariable(): Record<string, string> {
   const [first] = reserves.keys();

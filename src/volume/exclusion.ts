@@ -9,6 +9,7 @@ import { FENCE_FILE } from './fencemark.ts';
 import { MARKER_FILE } from './marker.ts';
 import { EMPTIED_AT_START } from '../engine/rewind/paths.ts';
 import { RESERVE_FILE } from '../system/reserve.ts';
+import { WAL_FILE } from './wal-disk/marks.ts';
 
 /** Files in the data directory that describe the source's running server or another backup. */
 const TOP_FILES = new Set([
@@ -33,6 +34,7 @@ export function isOwnEntry(name: string): boolean {
   return (
     name === MARKER_FILE ||
     name === FENCE_FILE ||
+    name === WAL_FILE ||
     name === BALLAST_FILE ||
     name === RESERVE_FILE ||
     /^\.?lock\b/.test(name) ||

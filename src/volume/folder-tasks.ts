@@ -75,12 +75,12 @@ const namesIn = (folder: string): Promise<string[]> =>
   readdir(folder).catch(ifMissing<string[]>([]));
 
 /**
- * Checks that all data of a member are inside its folder, except tablespaces. Otherwise the clone
+ * Checks that all data of a member are inside its folder, except tablespaces and WAL. Otherwise the clone
  * would contain links to the source's files, and two servers would write to them.
- * @throws `setting-refused` if a folder such as pg_wal is elsewhere.
+ * @throws `setting-refused` if a folder such as `base` is elsewhere.
  */
 export const checkSource = task('check-clone-source', async ({ data }: { data: string }) => {
-  for (const name of ['pg_wal', 'base', 'global', 'pg_tblspc']) {
+  for (const name of ['base', 'global', 'pg_tblspc']) {
     const info = await lstat(join(data, name)).catch(ifMissing(null));
     if (!info?.isSymbolicLink()) continue;
     throw new PgorbitError(

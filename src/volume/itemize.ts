@@ -47,3 +47,23 @@ export function itemize(usage: VolumeUsage, ballast: number, dataBytes: number |
     withheld,
   };
 }
+
+/**
+ * What `df` shows as used, as a multiple of the largest member of each group. Pure.
+ * @param groups the group of each member
+ */
+export function copiesIn(
+  { members, occupied }: VolumeUsage,
+  groups: readonly string[],
+): number | null {
+  const largest = new Map<string | undefined, number>();
+  for (const [at, { logical }] of members.entries())
+    largest.set(groups[at], Math.max(logical, largest.get(groups[at]) ?? 0));
+  const copy = [...largest.values()].reduce((sum, bytes) => sum + bytes, 0);
+  return copy === 0 ? null : Math.round((100 * occupied) / copy) / 100;
+}
+
+const WORTH_BYTES = 256 * 1024 ** 2;
+
+export const isWasteful = ({ unreferenced }: UsedBytes, { occupied }: VolumeUsage): boolean =>
+  unreferenced >= Math.max(WORTH_BYTES, occupied / 4);

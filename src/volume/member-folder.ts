@@ -12,6 +12,7 @@ import type { Driver } from './driver.ts';
 import { readMarker, writeMarker } from './marker.ts';
 import type { Marker } from '../contract/member-files.ts';
 import { makePassable } from '../system/files.ts';
+import { removeWalOf } from './wal-disk/marks.ts';
 
 const temporaryName = (dir: string, what: 'new' | 'gone'): string =>
   join(dirname(dir), `.${basename(dir)}.pgorbit-${what}`);
@@ -51,11 +52,14 @@ export async function buildFolder<T>(
  */
 export async function removeFolder(driver: Driver, dir: string): Promise<void> {
   await clearLeftover(driver, temporaryName(dir, 'new'));
+  // An unfinished clone may still name its source's WAL, so only this name leads to a WAL folder.
+  await removeWalOf(temporaryName(dir, 'gone'));
   await clearLeftover(driver, temporaryName(dir, 'gone'));
   if (!(await exists(dir))) return;
   await readMarker(dir);
   await rename(dir, temporaryName(dir, 'gone'));
   await syncFolder(dirname(dir));
+  await removeWalOf(temporaryName(dir, 'gone'));
   await driver.deleteFolder(temporaryName(dir, 'gone'));
 }
 

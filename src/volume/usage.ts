@@ -60,7 +60,7 @@ const REMEMBERED = 400_000;
 const SETTLED_MS = 120_000;
 
 /** A logger keeps its segments in `wal`. */
-const isWal = ({ path }: FileSeen): boolean => /\/data\/(pg_)?wal\/[^/]+$/.test(path);
+export const isWal = ({ path }: FileSeen): boolean => /\/data\/(pg_)?wal\/[^/]+$/.test(path);
 
 const memories = new Map<string, UsageMemory>();
 
@@ -169,7 +169,7 @@ async function extentsOf(
   return result;
 }
 
-async function filesOf(dir: string): Promise<FileSeen[]> {
+export async function filesOf(dir: string): Promise<FileSeen[]> {
   const found: FileSeen[] = [];
   const now = Date.now();
   const folders = [dir];

@@ -162,11 +162,11 @@ test('refuses a tablespace whose files are missing, because its disk may just no
   expect(await readlink(join(member, 'data/pg_tblspc/16500'))).toBe('/srv/fast');
 });
 
-test('refuses a pg_wal outside the data directory before anything is created', async () => {
-  await rename(join(source, 'data/pg_wal'), join(source, 'wal'));
-  await symlink('../wal', join(source, 'data/pg_wal'));
+test('refuses tables outside the data directory before anything is created', async () => {
+  await rename(join(source, 'data/base'), join(source, 'base'));
+  await symlink('../base', join(source, 'data/base'));
   await expect(volume.cloneMember(source, join(volume.path, 'shop/main/n2'))).rejects.toThrow(
-    /pg_wal is a symbolic link out of it/,
+    /base is a symbolic link out of it/,
   );
   expect(await readdir(join(volume.path, 'shop/main'))).toEqual(['n1']);
 });

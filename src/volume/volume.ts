@@ -27,6 +27,8 @@ import type { Marker } from '../contract/member-files.ts';
 export type { CloneOptions, CloneResult } from './driver.ts';
 export type { UsageMember, VolumeUsage } from './usage.ts';
 export type { ShareWalOptions, ShareWalResult } from './wal-share.ts';
+import { requireWholeWal } from './wal-disk/marks.ts';
+import { outsideWal, ownWal } from './wal-disk/tasks.ts';
 
 export interface Volume {
   /** Absolute, with symbolic links resolved. */
@@ -50,8 +52,8 @@ export interface Volume {
    * Clones a member's folder, except its marker, lock and fence mark. The target appears only when
    * it is complete and flushed to disk. The leftover of an earlier attempt is removed first. Unless
    * `atomicClone` is true, the caller calls pg_backup_start() before and pg_backup_stop() after
-   * this, and writes backup_label into the copy. The copy contains all tablespaces.
-   * @throws `unsafe` if the target exists; `setting-refused` if the source has WAL outside its
+   * this, and writes backup_label into the copy. The copy contains all tablespaces, and WAL of its own.
+   * @throws `unsafe` if the target exists; `setting-refused` if the source has tables outside its
    * folder; `volume-full`; the signal's reason when it aborts.
    */
   cloneMember(
@@ -129,10 +131,19 @@ export async function openVolume(
     cloneMember: async (sourceDir, targetDir, options = {}) => {
       const source = await inside(sourceDir);
       const target = await inside(targetDir);
-      return buildFolder(driver, target, options.marker, async (temporary) => ({
-        ...(await driver.cloneFolder(source, temporary, options)),
-        tablespaces: await ownTablespaces(temporary, options.signal),
-      }));
+      const { signal } = options;
+      return buildFolder(driver, target, options.marker, async (temporary) => {
+        await requireWholeWal(source);
+        const data = await dataIn(source, account);
+        const from = await account.run(outsideWal, { data });
+        const result = await driver.cloneFolder(source, temporary, options);
+        await account.run(
+          ownWal,
+          { source: data, data: await dataIn(temporary, account), from },
+          { signal },
+        );
+        return { ...result, tablespaces: await ownTablespaces(temporary, signal) };
+      });
     },
     ownTablespaces: async (dir) => ownTablespaces(await inside(dir)),
     removeMember: async (dir) => removeFolder(driver, await inside(dir)),

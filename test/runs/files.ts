@@ -14,6 +14,8 @@ export const QUICK = [
   'test/tours/hosts',
   'test/tours/network-volume',
   'test/tours/sharded',
+  'test/compaction',
+  'test/wal-disk',
   'test/manual/readme',
   'test/hostile-account',
   'test/container',

@@ -17,6 +17,7 @@ interface CommonOptions {
 export interface ManifestOptions extends CommonOptions {
   /** The folder of the shared volume. */
   volume: string;
+  compact?: boolean;
   driver?: 'auto' | 'btrfs' | 'reflink' | 'copy';
   /** The `size` of the volume in the manifest. Without it, the folder is used as it is. */
   size?: string;
@@ -60,7 +61,7 @@ export function sharedManifest(options: ManifestOptions): string {
         : [`    router: { rw: ${port}, ro: ${port + 1}, split: ${port + 2} }`]),
       ...(options.checkpoint === undefined ? [] : [`    checkpoint: ${options.checkpoint}`]),
     ],
-    `volumes:\n  main: { ${options.storedOn === undefined ? '' : `host: ${options.storedOn}, `}path: ${JSON.stringify(options.volume)}, driver: ${options.driver ?? 'auto'}${options.size === undefined ? '' : `, size: ${options.size}`} }`,
+    `volumes:\n  main: { ${options.storedOn === undefined ? '' : `host: ${options.storedOn}, `}path: ${JSON.stringify(options.volume)}, driver: ${options.driver ?? 'auto'}${options.size === undefined ? '' : `, size: ${options.size}`}${options.compact ? ', compact: true' : ''} }`,
   );
 }
 

@@ -29,13 +29,19 @@ export function tasksFor(id: string, changes: readonly Change[], spec: ClusterSp
       ? [{ id: `switchover-${id}-${group}`, kind: 'switchover', group, to: name }]
       : [],
   );
-  const restarts = Object.keys(spec.groups).map((group): ChangeTask => ({
-    id: `restart-${id}-${group}`,
-    kind: 'restart',
-    group,
-    all: changes.some((change) => restartsAll(change, group)),
-    primaryFirst: primaryFirst(changes, group),
-  }));
+  const restarts = Object.keys(spec.groups).map((group): ChangeTask => {
+    const members = changes.flatMap((one) =>
+      one.kind === 'member' && one.field === 'wal' && one.group === group ? one.name : [],
+    );
+    return {
+      id: `restart-${id}-${group}`,
+      kind: 'restart',
+      group,
+      all: changes.some((change) => restartsAll(change, group)),
+      ...(members.length > 0 && { members }),
+      primaryFirst: primaryFirst(changes, group),
+    };
+  });
   return [...switchovers, ...restarts];
 }
 
@@ -93,7 +99,13 @@ export function requestFor(task: ChangeTask, status: GroupStatus): OperateReques
   const { group } = task;
   if (task.kind === 'switchover')
     return status.primary === task.to ? null : { kind: 'switchover', group, to: task.to };
-  const members = task.all ? null : pendingRestarts(status).map(({ member }) => member);
+  const due = new Set([
+    ...(task.members ?? []),
+    ...pendingRestarts(status).map(({ member }) => member),
+  ]);
+  const members = task.all
+    ? null
+    : status.members.map(({ name }) => name).filter((name) => due.has(name));
   if (members?.length === 0) return null;
   return { kind: 'restart', group, members, primaryFirst: task.primaryFirst };
 }

@@ -13,6 +13,7 @@ import type { MemberReport } from '../../model/report.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
 import { minLsn, parseLsn, segmentName } from '../../system/lsn.ts';
 import type { Needs } from '../needs.ts';
+import { walRootOf } from '../../model/storage.ts';
 
 export type ReclaimInput = Needs<'view' | 'volumes' | 'account' | 'decider' | 'now'>;
 
@@ -41,6 +42,7 @@ export async function reclaimWal(
     for (const { member, upTo } of await followers(record, input, dirOf)) {
       // A standby may be on another volume.
       if (volumeOf(group, record.members[member]!) !== volumeName) continue;
+      if ((walRootOf(group, member) ?? walRootOf(group, record.primary)) !== null) continue;
       if (signal.aborted) return total;
       const result = await volume.shareWal(
         join(dirOf(record.primary), 'pg_wal'),

@@ -2,8 +2,9 @@
 import type { Lifecycle } from '../../system/lifecycle.ts';
 import { reclaimWal, type ReclaimInput } from './reclaim.ts';
 import type { Needs } from '../needs.ts';
+import { compactBeforeReclones, type CompactionNeeds } from './compaction.ts';
 
-export type UpkeepNeeds = ReclaimInput & Needs<'images'>;
+export type UpkeepNeeds = ReclaimInput & CompactionNeeds & Needs<'images'>;
 
 const SPACE_EVERY_MS = 5_000;
 /** WAL is shared this often while the volume grows by BUSY_BYTES, and otherwise once a minute. */
@@ -27,6 +28,7 @@ export function lookAfterVolumes(
     await agent.volumes.watch('stored');
     await agent.images.tidyUp();
   });
+  everyAsLeader(SPACE_EVERY_MS, 'compacting', () => compactBeforeReclones(agent, life.signal));
   const sharedAt = new Map<string, number>();
   let round = 0;
   everyAsLeader(SHARE_WAL_EVERY_MS, 'sharing WAL', async () => {

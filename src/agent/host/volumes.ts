@@ -27,7 +27,13 @@ import {
   releaseBallast,
   type SpaceLevel,
 } from '../../volume/space.ts';
-import { btrfsDataBytes, foldersBeside, itemize } from '../../volume/itemize.ts';
+import {
+  btrfsDataBytes,
+  copiesIn,
+  foldersBeside,
+  isWasteful,
+  itemize,
+} from '../../volume/itemize.ts';
 import { openVolume, type Volume } from '../../volume/volume.ts';
 import type { ImageRecord } from '../../contract/member-files.ts';
 import type { VolumeSpec } from '../../model/spec.ts';
@@ -87,6 +93,8 @@ export class HostVolumes {
   readonly #measuring = new Map<string, Promise<VolumeStatus>>();
   readonly #levels = new Map<string, SpaceLevel>();
   readonly #traffic = new Map<string, { room: number; written: number }>();
+  /** By group, the incarnations of its members at the last compaction. */
+  readonly #compacted = new Map<string, Map<string, number>>();
   /** Only the agent's account may read images. Their extents must not fill the agent's heap. */
   readonly #imageReader = openAccount(process.getuid?.() === 0 ? ROOT : null);
 
@@ -239,10 +247,23 @@ export class HostVolumes {
       name: member,
       dir: volumeMemberDir(volume.path, cluster, group, member),
     }));
-    const beside = itemizes ? await foldersBeside(folders.map(({ dir }) => dir)) : [];
+    // The waste of btrfs is what remains when everything else is known.
+    const mayWaste = volume.driver === 'btrfs' && host === undefined;
+    const beside = itemizes || mayWaste ? await foldersBeside(folders.map(({ dir }) => dir)) : [];
     const usage = await volume.usage(folders, beside);
     const facts = await readSpace(volume.path);
     const space = judgeSpace(facts);
+    const canShare = volume.driver !== 'copy' && usage.exact;
+    const used =
+      canShare && (itemizes || mayWaste)
+        ? itemize(usage, facts.ballast, await btrfsDataBytes(volume.path))
+        : null;
+    const copies = canShare
+      ? copiesIn(
+          usage,
+          members.map(({ group }) => group),
+        )
+      : null;
     const status: VolumeStatus = {
       name,
       driver: volume.driver,
@@ -256,6 +277,8 @@ export class HostVolumes {
         logical,
         incarnation: members[i]!.incarnation,
       })),
+      ...(copies !== null && { copies }),
+      ...(mayWaste && used && isWasteful(used, usage) && { waste: used.unreferenced }),
       warning: space.sentence ?? usage.note,
       isFilling: space.sentence !== null,
     };
@@ -268,8 +291,7 @@ export class HostVolumes {
       written,
       note: usage.note,
     });
-    if (!itemizes || volume.driver === 'copy' || !usage.exact) return status;
-    return { ...status, used: itemize(usage, facts.ballast, await btrfsDataBytes(volume.path)) };
+    return itemizes && used !== null ? { ...status, used } : status;
   }
 
   /**
@@ -397,7 +419,26 @@ export class HostVolumes {
     if (spec === undefined || status === null) return null;
     // The ballast counts as used here, which leaves a margin until a clone would be refused.
     const { level } = judgeSpace({ ...status.bytes, ballast: 0 });
-    return groupUsage(status, Object.keys(spec.members), level === 'ok' || level === 'warn');
+    const usage = groupUsage(status, Object.keys(spec.members), level === 'ok' || level === 'warn');
+    if (usage?.hasSnapshots !== true || this.#specOf(status.name).compact !== true) return usage;
+    const before = this.#compacted.get(group);
+    const isRoundOver = [...this.#replicasOf(group)].every(
+      ([name, now]) => before?.get(name) !== now,
+    );
+    return { ...usage, compactsFirst: isRoundOver };
+  }
+
+  /** The next part is rewritten when all of these replicas have been recloned. */
+  noteCompaction(group: string): void {
+    this.#compacted.set(group, this.#replicasOf(group));
+  }
+
+  #replicasOf(group: string): Map<string, number> {
+    const { members = {}, primary } = this.#options.view.groups.get(group)?.record ?? {};
+    const replicas = Object.values(members).filter(
+      ({ name, role }) => role === 'replica' && name !== primary,
+    );
+    return new Map(replicas.map(({ name, incarnation }) => [name, incarnation]));
   }
 
   /**

@@ -91,24 +91,31 @@ function reclaim(command: Command): void {
       'also reclone every replica, one after the other, each when no client uses it',
     )
     .option(
+      '--compact',
+      "on btrfs: rewrite the primary's most wasteful files part by part, and reclone after each",
+    )
+    .option(
       '--drain <span>',
-      'with --reclone: how long to wait for the clients of a replica before they are cut off',
+      'with --reclone or --compact: how long to wait for the clients of a replica before they are cut off',
       '60s',
     );
   command.example('pgorbit volume reclaim\npgorbit volume reclaim --reclone --drain 5min');
-  command.run<{ reclone?: boolean; drain: string }>(async (context, [wanted], options) => {
-    const drainMs = parseSpan(options.drain, '--drain');
-    const { shared, recloned } = await reclaimVolumes(
-      context,
-      wanted,
-      options.reclone === true ? drainMs : null,
-    );
-    const freed = shared.reduce((sum, one) => sum + one.freed, 0);
-    context.out.text(
-      `${formatBytes(freed)} of WAL shared again${recloned.length === 0 ? '' : `; recloned the replicas of ${recloned.join(', ')}`}. \`pgorbit volume du\` shows what is left; btrfs can take a minute to free the space.\n`,
-    );
-    context.out.document({ shared, recloned });
-  });
+  command.run<{ reclone?: boolean; compact?: boolean; drain: string }>(
+    async (context, [wanted], options) => {
+      const drainMs = parseSpan(options.drain, '--drain');
+      const { shared, recloned, compacted } = await reclaimVolumes(
+        context,
+        wanted,
+        options.reclone || options.compact ? drainMs : null,
+        options.compact,
+      );
+      const freed = shared.reduce((sum, one) => sum + one.freed, 0);
+      context.out.text(
+        `${formatBytes(freed)} of WAL shared again${compacted === undefined ? '' : `; ${formatBytes(compacted)} rewritten`}${recloned.length === 0 ? '' : `; recloned the replicas of ${recloned.join(', ')}`}. \`pgorbit volume du\` shows what is left; btrfs can take a minute to free the space.\n`,
+      );
+      context.out.document({ shared, recloned, compacted });
+    },
+  );
 }
 
 function grow(command: Command): void {

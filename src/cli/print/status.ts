@@ -362,6 +362,12 @@ export function renderVolume(volume: VolumeStatus, style: Style): string {
     ),
   ];
   if (volume.used) lines.push(renderUsed(volume, volume.used));
+  if (volume.used && volume.copies)
+    lines.push(`  by df, that is ${volume.copies} copies of the data\n`);
+  if (volume.waste)
+    lines.push(
+      `  ${style.yellow('!')} ${formatBytes(volume.waste)} are overwritten data or files of others: \`pgorbit volume reclaim --compact\` frees the former\n`,
+    );
   if (volume.unmeasured) lines.push(`  not measured yet: ${volume.unmeasured.join(', ')}\n`);
   if (volume.warning !== null) lines.push(`  ${style.yellow('!')} ${volume.warning}\n`);
   return lines.join('');

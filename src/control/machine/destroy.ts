@@ -44,6 +44,7 @@ import { names, readJson, readText, writeJson } from '../../common/client/files.
 import { placeIn, ownFolders } from '../../common/storage.ts';
 import { removeUnit } from '../../common/process/systemd.ts';
 import { removeAgentFolder } from '../../common/process/own-programs.ts';
+import { removeWalOf } from '../../volume/wal-disk/marks.ts';
 
 /** The checkpoint at shutdown can take minutes if there is much data to write. */
 const DEFAULT_TIMEOUT_MS = 300_000;
@@ -258,7 +259,11 @@ async function clearHome(home: string, file: ClusterFile, kept: string[]): Promi
     const isBegun = config === null && file.agents.some((agent) => agent.host === host);
     const isOwn = config?.clusterId === file.clusterId;
     if (dir === adminDir(home, file.cluster) || !(isOwn || isBegun)) continue;
-    if (isOwn) await removeTree(join(dir, 'members'));
+    if (isOwn) {
+      for (const member of await memberDirs(dir, 'members'))
+        for (const name of await names(member)) await removeWalOf(join(member, name));
+      await removeTree(join(dir, 'members'));
+    }
     await rm(feedFolder(home, file.cluster, host), { recursive: true, force: true });
     await removeAgentFolder(join(dir, 'agent'));
     await removeEmpty(dir, kept);

@@ -270,7 +270,11 @@ async function cgroup(): Promise<Result> {
 
 async function clones(home: string): Promise<Result> {
   const { driver, why } = await chooseDriver(await nearestFolder(home), 'auto');
-  if (driver !== 'copy') return { state: 'ok', found: `${driver} in ${home}: ${why}` };
+  if (driver !== 'copy')
+    return {
+      state: 'ok',
+      found: `${driver} in ${home}: ${why}${driver === 'btrfs' ? FOR_BTRFS : ''}`,
+    };
   return {
     state: 'warn',
     found: `not in ${home}: ${why}`,
@@ -278,13 +282,18 @@ async function clones(home: string): Promise<Result> {
   };
 }
 
+const FOR_BTRFS = '; on btrfs, commits are much faster with `wal` on another disk';
+
 async function images(): Promise<Result> {
   const facts = await volumeFacts();
   const fs = chooseImageFs('auto', facts);
   const obstacle = imageObstacle(fs, facts);
   if (obstacle !== null) return { state: 'warn', found: obstacle.message, mend: obstacle.hint };
   const both = facts.btrfsProgs && facts.kernelBtrfs && facts.xfsProgs && facts.kernelXfs;
-  return { state: 'ok', found: `loop devices, ${both ? 'btrfs and xfs' : fs}` };
+  return {
+    state: 'ok',
+    found: `loop devices, ${both ? 'btrfs and xfs' : fs}${fs === 'btrfs' ? FOR_BTRFS : ''}`,
+  };
 }
 
 async function networkVolumes(): Promise<Result> {

@@ -19,6 +19,8 @@ import type { DemoVolume } from '../change/demo.ts';
 import { chooseImageFs, imageObstacle } from '../../common/checks/image.ts';
 import { volumesHere } from '../../common/storage.ts';
 import type { ImageRecord } from '../../contract/member-files.ts';
+import { requireRelease } from '../../contract/release.ts';
+import { awaitReclones } from '../observe/reclones.ts';
 
 /** Measuring a large volume takes long, because the extents of every file are read. */
 const MEASURE_MS = 600_000;
@@ -143,18 +145,22 @@ export interface Reclaimed {
   shared: { volume: string; freed: number; segments: number }[];
   /** Groups whose replicas were recloned. */
   recloned: string[];
+  /** The bytes that were rewritten. */
+  compacted?: number;
 }
 
 /**
  * Frees disk space by sharing identical WAL segments between the members again.
  * @param drainMs if not null, also reclone all replicas one after the other, each as soon as it has
  * no clients or after this time
+ * @param compacts whether the primaries' wasteful files are rewritten, with a reclone after each part
  * @returns the freed space by volume, and the recloned groups
  */
 export function reclaimVolumes(
   control: Control,
   wanted: string | undefined,
   drainMs: number | null,
+  compacts = false,
 ): Promise<Reclaimed> {
   const { progress, signal, timeoutMs = MEASURE_MS } = control;
   return withCluster(control, async (cluster) => {
@@ -182,18 +188,54 @@ export function reclaimVolumes(
       shared.push({ volume, ...answer });
     }
     if (drainMs === null) return { shared, recloned: [] };
+    const recloned = new Set<string>();
+    let compacted = 0;
     for (const { name, members } of groups) {
-      progress.step(`reclone the replicas of ${name}, one at a time`);
-      await runOperation(
-        control,
-        cluster,
-        { kind: 'reclone', group: name, members: null, drainMs },
-        new Deadline(control, Object.keys(members).length * (drainMs + CLONE_MS)),
-      );
-      progress.done();
+      const reclone = async (): Promise<void> => {
+        progress.step(`reclone the replicas of ${name}, one at a time`);
+        await runOperation(
+          control,
+          cluster,
+          { kind: 'reclone', group: name, members: null, drainMs },
+          new Deadline(control, Object.keys(members).length * (drainMs + CLONE_MS)),
+        );
+        progress.done();
+        recloned.add(name);
+      };
+      const hasReplicas = Object.values(members).some(({ role }) => role === 'replica');
+      if (!compacts) await reclone();
+      else compacted += await compact(control, cluster, name, hasReplicas ? reclone : null);
     }
-    return { shared, recloned: groups.map((group) => group.name) };
+    return { shared, recloned: [...recloned], ...(compacts && { compacted }) };
   });
+}
+
+const PART_MS = 3_600_000;
+
+/** Clients make new waste meanwhile, so it ends at the amount that it has found at first. */
+async function compact(
+  control: Control,
+  cluster: Cluster,
+  group: string,
+  reclone: (() => Promise<void>) | null,
+): Promise<number> {
+  const { progress, signal } = control;
+  requireRelease((await cluster.status()).agents, 'compaction', '--compact');
+  let [done, total] = [0, Infinity];
+  while (done < total) {
+    await awaitReclones(control, cluster, (one) => one.group === group);
+    progress.step(`rewrite a part of the primary of ${group}`);
+    const { rewritten, left } = await cluster.call(
+      'POST /v1/volume/compact',
+      { group },
+      { timeoutMs: PART_MS, signal },
+    );
+    done += rewritten;
+    total = Math.min(total, done + left);
+    progress.done(`${formatBytes(done)} of ${formatBytes(Math.max(done, total))}`);
+    if (rewritten > 0) await reclone?.();
+  }
+  return done;
 }
 
 /**

@@ -6,6 +6,7 @@ import type { Inherited } from './inheritance.ts';
 import { memoryText } from '../../manifest/group-keys.ts';
 import { formatSize } from '../../manifest/units.ts';
 import { releasedSettings } from '../../engine/extensions.ts';
+import { walRootOf } from '../../model/storage.ts';
 
 export interface Detached {
   /** The name of the new cluster. */
@@ -71,6 +72,7 @@ export function detachedManifest(detached: Detached): string {
             role: 'primary',
             ...(member.port === null ? {} : { port: member.port }),
             ...(path === null ? {} : { path }),
+            wal: walRootOf(group, member.name) ?? undefined,
             ...inherited?.member,
           },
         },

@@ -9,7 +9,7 @@ import { fitConnections } from '../../manifest/connections.ts';
 import { primaryOf } from './names.ts';
 import { keepPorts } from './ports.ts';
 import { newNotifyFiles } from '../notify/targets.ts';
-import { requireRelease } from '../../contract/release.ts';
+import { type Feature, requireRelease } from '../../contract/release.ts';
 import { refuseReserved } from '../../manifest/names.ts';
 import { withCronInWorkers } from '../../engine/extensions.ts';
 
@@ -41,11 +41,9 @@ export function compareSpecs(
   );
   if (before !== null && status !== null && setsReinit)
     requireRelease(status.agents, 'manual-reinit', '`reinit`');
-  const holdsWorkers = Object.values(after.groups).some(
-    ({ name, heldWorkers }) => heldWorkers && !before?.groups[name]?.heldWorkers,
-  );
-  if (before !== null && status !== null && holdsWorkers)
-    requireRelease(status.agents, 'held-workers', '`workers`');
+  for (const [key, feature, isUsed] of NEWER_KEYS)
+    if (before !== null && status !== null && isUsed(after) && !isUsed(before))
+      requireRelease(status.agents, feature, `\`${key}\``);
   for (const key of ['memory', 'logs'] as const) {
     const isNew = Object.values(after.groups).some(
       (group) => group[key] !== undefined && before?.groups[group.name]?.[key] === undefined,
@@ -109,6 +107,20 @@ export const scheduleWarnings = ({ groups }: ClusterSpec): string[] =>
           `in group ${name}, \`${schedule}\` runs on the days that match either day field, where cron needs both: if that is meant, write a range such as \`1-31/2\` for \`*/2\``,
       ),
   );
+
+/** Keys of the manifest that older agents can't read. */
+const NEWER_KEYS: readonly [string, Feature, (spec: ClusterSpec) => boolean][] = [
+  ['workers', 'held-workers', ({ groups }) => Object.values(groups).some((one) => one.heldWorkers)],
+  ['compact', 'compaction', ({ volumes }) => Object.values(volumes).some((one) => one.compact)],
+  [
+    'wal',
+    'wal-disk',
+    ({ groups }) =>
+      Object.values(groups).some(
+        (one) => one.wal ?? Object.values(one.members).some(({ wal }) => wal),
+      ),
+  ],
+];
 
 /** Adds the defaults that only a new cluster gets. */
 export const asNewCluster = (spec: ClusterSpec): ClusterSpec => ({

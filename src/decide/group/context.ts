@@ -33,6 +33,8 @@ export interface GroupUsage {
   /** Whether the volume has the space that a new clone requires. */
   hasRoom: boolean;
   hasSnapshots: boolean;
+  /** Whether a part of the primary is to be rewritten before the next reclone (`compact: true`). */
+  compactsFirst?: boolean;
 }
 
 export interface DecisionInput {

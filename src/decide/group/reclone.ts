@@ -14,6 +14,7 @@ import { awaitsNews, noNews } from './news.ts';
 import { startRepair } from './proof.ts';
 import {
   awaitsRetry,
+  compactionObstacle,
   drifted,
   drifts,
   exceeds,
@@ -54,8 +55,14 @@ export function recloneNeeded(context: Context): boolean {
     ({ name }) =>
       ripe.includes(name) && !awaitsRetry(context, name) && obstacleTo(context, name) === null,
   );
-  if (next !== undefined) begin(context, next);
-  return next !== undefined;
+  if (next === undefined) return false;
+  const waits =
+    input.usage.compactsFirst === true &&
+    compactionObstacle(context) === null &&
+    !Object.keys(record.members).some((name) => awaitsRetry(context, name));
+  if (waits) context.remember('compact-first', 1);
+  else begin(context, next);
+  return !waits;
 }
 
 /** Keeps the timers running. Returns the replicas that have been drifting for long enough. */

@@ -152,3 +152,18 @@ export const sharingReasons = (context: Context): Reason[] =>
     const percent = String(Math.round(share * 100));
     return cause === undefined ? [] : reason('sharing-lost', name, { percent, cause });
   });
+
+/** A replica that could not be recloned after a compaction, and so would keep the old extents. */
+export function compactionObstacle(
+  context: Context,
+): { name: string; cause: SharingObstacle } | null {
+  const { members, primary } = context.record;
+  for (const { name, role } of Object.values(members)) {
+    const cause = role === 'replica' && name !== primary ? obstacleTo(context, name) : null;
+    if (cause !== null) return { name, cause };
+  }
+  return null;
+}
+
+/** Whether reclone.ts waits for a compaction. */
+export const isRecloneDue = (context: Context): boolean => context.recall('compact-first') === 1;

@@ -1,6 +1,6 @@
 /** Checks whether a running primary can be upgraded, and creates the new database system. */
-import { dirname, join } from 'node:path';
-import { lstat, statfs } from '../../system/paths/fs.ts';
+import { dirname } from 'node:path';
+import { statfs } from '../../system/paths/fs.ts';
 import { WARNING_NOTE, type UpgradedData } from '../../model/upgrade.ts';
 import { readControlFile } from '../control.ts';
 import { knowsColumnVersions, type Edits } from './catalogs.ts';
@@ -52,8 +52,7 @@ export async function checkUpgrade(
   const { dataDir } = job.primary;
   tell({ doing: 'check the databases', detail: '' });
   const survey = await surveyPrimary(job);
-  const hasWalOutside = (await lstat(join(dataDir, 'pg_wal'))).isSymbolicLink();
-  const copies = !job.clones || hasWalOutside || survey.tablespaces.some(isOutside);
+  const copies = !job.clones || survey.tablespaces.some(isOutside);
   const twin = copies || job.storageHost !== undefined;
   const { bavail, bsize } = await statfs(site.top);
   const room = job.storageHost ?? { free: bavail * bsize, folder: dirname(dirname(dataDir)) };

@@ -25,6 +25,8 @@ export interface ConfigurationInput {
   member: string;
   /** `image` on a network volume. */
   driver: DriverName | 'image';
+  /** Whether the WAL is on a disk of its own, where the volume's ways do not apply. */
+  hasWalDisk?: boolean;
   /** The settings in the manifest. */
   settings: Record<string, string>;
   derived?: readonly DerivedSetting[] | undefined;
@@ -83,7 +85,7 @@ export function configurationOf(input: ConfigurationInput): string {
   const { goal } = input;
   const own: Record<string, string> = {
     ...DEFAULT_SETTINGS(input.major),
-    ...volumeSettings(input.driver),
+    ...(input.hasWalDisk !== true && volumeSettings(input.driver)),
     ...logSettings(input.logFormat ?? 'stderr', input.member),
     ...Object.fromEntries((input.derived ?? []).map(({ name, value }) => [name, value])),
     ...(input.citus && citusSettingsFor(input.major)),

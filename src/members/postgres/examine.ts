@@ -63,6 +63,7 @@ export async function examine(member: Member): Promise<Examined> {
     await configurator.allowTablespaces();
     if (observer.observation?.heldUp === true) await freeVoter(member);
   }
+  await member.wal.look(found.whole !== null, postmaster !== null);
   // The server exited in the meantime, so some of the readings may be outdated.
   if (server.postmaster !== postmaster) return examine(member);
   const { observation } = observer;

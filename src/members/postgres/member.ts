@@ -21,6 +21,7 @@ import { ServerProcess } from './server-process.ts';
 import { StepMemory } from './step-memory.ts';
 import { Guard } from './guard.ts';
 import { Suspension } from './suspension.ts';
+import { WalDisk } from './wal-disk.ts';
 
 export class Member extends MemberBase<MemberEnvironment> {
   readonly data: DataDirectory;
@@ -32,6 +33,7 @@ export class Member extends MemberBase<MemberEnvironment> {
   readonly accounts: OwnAccounts;
   readonly memory: StepMemory;
   readonly copies = new Copies(this);
+  readonly wal: WalDisk = new WalDisk(this);
   readonly guard: Guard = new Guard(this, () => this.suspension.look({ byWatchdog: true }));
   readonly suspension: Suspension = new Suspension(this);
   /** The server, as the member's storage sees it. */

@@ -11,6 +11,7 @@ import { knowsRouters } from './credentials.ts';
 import { credentialFiles } from './credential-files.ts';
 import { restoreCommand } from './restore.ts';
 import type { Basics } from '../base.ts';
+import { walRootOf } from '../../model/storage.ts';
 
 /**
  * @param home the member's home folder as seen by PostgreSQL's operating-system user
@@ -28,6 +29,7 @@ export function ownSettings(
     major: orders.engine.major,
     member: place.member,
     driver: place.storage === 'network' ? 'image' : environment.volume.driver,
+    hasWalDisk: walRootOf(orders.spec, place.member) !== null,
     settings: orders.spec.settings,
     derived: orders.derived,
     logFormat: orders.spec.logs?.format,

@@ -95,9 +95,11 @@ export async function perform(
       return { ...times, at: member.now() };
     }
     case 'rewind':
+      await member.wal.requireMounted();
       await rewindMember(member, signal);
       return null;
     case 'set-aside':
+      await member.wal.requireMounted();
       await requireSource(member.orders, (upstream) => answers(member, upstream));
       if (await hasOwnData(member)) await requireCopyAllowed(member);
       signal.throwIfAborted();
@@ -164,6 +166,7 @@ export async function perform(
       return null;
     }
     case 'switch-data':
+      await member.wal.requireMounted();
       await replaceDamagedRuntime(member);
       if (orders.goal.kind === 'restore') await switchData(member, orders.goal, signal);
       return null;
@@ -171,6 +174,7 @@ export async function perform(
       member.nowDoing('removing its files');
       if (member.server.postmaster !== null)
         throw new PgorbitError('internal', `${member.place.member} still runs: its files stay`);
+      await member.wal.idle();
       await member.storage.remove();
       await environment.machine.removeHome(member.place);
       member.memory.noteRemoval();
@@ -201,7 +205,10 @@ async function setAside(member: Member): Promise<void> {
   const { place, orders, storage } = member;
   const holding = await member.folder.holding();
   // The new data can't use the link's folder: the old ones need its WAL until they are dropped.
-  const link = holding.kind === 'data' ? await member.data.walLink().catch(() => null) : null;
+  const link =
+    holding.kind === 'data' && member.wal.folder === null
+      ? await member.data.walLink().catch(() => null)
+      : null;
   await storage.setAside(orders.record.kept);
   if (link !== null)
     member.tell({

@@ -139,11 +139,15 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
           : null),
       failures: this.failures,
       systemIdentifier: this.facts?.systemIdentifier ?? member.orders.systemIdentifier,
-      pendingRestart: member.observer.settings.value?.pendingRestart ?? [],
+      pendingRestart: [
+        ...(member.observer.settings.value?.pendingRestart ?? []),
+        ...(member.observation !== null && member.wal.isMisplaced ? ['wal'] : []),
+      ],
       reloads: this.facts?.reloads ?? null,
       check: member.copies.check,
       problems: [
         ...member.storage.problems,
+        ...member.wal.problems,
         ...this.#watch.addTo(member.observer.problems.present),
         ...this.disk.problems,
         ...this.kept,
@@ -196,6 +200,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     this.#staleValues.look();
     const control = member.folder.lastLook?.control;
     if (control && 'walSegmentSize' in control) this.disk.segmentBytes = control.walSegmentSize;
+    this.disk.walFolder = member.wal.folder?.path ?? null;
     if (member.observation !== null) this.disk.walHolder = member.observation.walHolder ?? null;
     if (member.observation === null) this.#ports.stop();
     else this.#ports.look(member.orders, member.observation.heardMs, member.now());

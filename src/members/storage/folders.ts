@@ -59,8 +59,12 @@ export abstract class Folders {
     return this.environment.volume.createMember(this.place.dir, marker);
   }
 
-  discard(): Promise<void> {
-    return this.environment.volume.removeMember(this.place.dir);
+  async discard(): Promise<void> {
+    const { machine, volume } = this.environment;
+    // A copy of another member's folder names that member's WAL.
+    if ((await holdingOf(this.place, machine).catch(() => null))?.kind === 'debris')
+      await machine.walDisk.disownWal(this.place.dir);
+    return volume.removeMember(this.place.dir);
   }
 
   releaseLeftWal(): Promise<void> {
@@ -272,7 +276,10 @@ export abstract class Folders {
       marker: () => machine.readMarker(dir),
       hasLeftRecovery: async () =>
         !(await data.look({ written: null, quorum: false })).standbySignal,
-      leftWal: (successor, signal) => data.leftWal(successor, signal),
+      leftWal: async (successor, signal) => {
+        await machine.walDisk.requireWholeWal(dir);
+        return data.leftWal(successor, signal);
+      },
       offerWal: async () =>
         machine.openRestore(
           this.place.homeDir,

@@ -6,6 +6,7 @@ import type { SecretsDocument } from '../../../model/spec.ts';
 import { reclaimWal } from '../../host/reclaim.ts';
 import type { Handlers } from '../handler.ts';
 import { begunBy } from '../../rpc/server.ts';
+import { compactPart } from '../../host/compaction.ts';
 
 export const CLUSTER_HANDLERS = {
   'GET /v1/cluster': async (agent) => {
@@ -59,4 +60,7 @@ export const CLUSTER_HANDLERS = {
 
   'POST /v1/volume/reclaim': (agent, { volume }, context) =>
     reclaimWal(agent, volume, null, context.signal),
+
+  'POST /v1/volume/compact': (agent, { group }, context) =>
+    compactPart(agent, group, context.signal),
 } satisfies Partial<Handlers>;

@@ -71,3 +71,12 @@ export const volumeReclaim = call({
   request: z.object({ volume: name }),
   answer: z.object({ freed: z.number(), segments: z.int() }),
 });
+
+export const volumeCompact = call({
+  name: 'POST /v1/volume/compact',
+  summary: "Rewrites one part of a primary's most wasteful files on btrfs; a reclone has to follow",
+  leader: true,
+  forwardMs: 3_600_000,
+  request: z.object({ group: name }),
+  answer: z.object({ rewritten: z.number(), left: z.number() }),
+});

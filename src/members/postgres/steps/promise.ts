@@ -12,6 +12,8 @@ import type { Goal, PromisedPosition } from '../../../model/record.ts';
 import type { Member } from '../member.ts';
 import { isAstray } from '../runtime.ts';
 import { positionOfStandby } from './replay.ts';
+import { parseLsn } from '../../../system/lsn.ts';
+import { walError } from '../../../volume/wal-disk/marks.ts';
 
 const POLL_MS = 5;
 /** How long the server may take to apply its configuration and to stop its WAL receiver. */
@@ -55,6 +57,7 @@ export async function promise(
     await saved;
     await member.sleep(SPARE_MS, signal);
     signal.throwIfAborted();
+    await member.wal.require();
     const data = await member.folder.look();
     const { control } = data;
     // The settings of a standby must not be lower than the limits in its pg_control. This does not
@@ -63,6 +66,11 @@ export async function promise(
       'state' in control && (control.state === 'shut down' || control.state === 'in production');
     await member.configurator.write(!primary);
     const position = await member.data.walEnd(null, signal);
+    const { folder } = member.wal;
+    const end = parseLsn(position.lsn);
+    if (folder !== null && 'state' in control)
+      if (end <= parseLsn(control.checkpoint) || end < parseLsn(control.minRecoveryPoint))
+        throw walError(folder, 'older');
     const runtime = await member.environment.machine.readRuntime(homeDir);
     if (isAstray(runtime, member.orders.record, data)) position.astray = true;
     return complete(position);

@@ -40,6 +40,8 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
   const source = member.connections.to(from);
   try {
     if (from === goal.upstream) await source.makeSlot(goal.slot);
+    // Older WAL would not show all pages that have changed.
+    await member.wal.require();
     await requireRoom(member, 0);
     const {
       how,

@@ -74,6 +74,7 @@ export async function startServer(
 ): Promise<void> {
   const { place, environment, orders, server, folder, configurator } = member;
   const { machine } = environment;
+  await member.wal.place();
   await folder.prepareHome();
   const listen = [...(orders.ips?.[orders.record.address] ?? [orders.record.address])];
   await writeAddress(member, listen);

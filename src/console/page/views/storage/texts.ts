@@ -170,6 +170,7 @@ export const t = texts({
     volume: (name: string) => `Volume ${name}`,
     volumeNote: (logical: string, physical: string, total: string) =>
       `${logical} of data take ${physical} of ${total}`,
+    copies: (count: number) => `${count} copies by df`,
     storedOn: (path: string, host: string) => `${path} on the storage host ${host}`,
     spaceOf: (name: string) => `The space of volume ${name}`,
     part: 'Part',
@@ -342,6 +343,7 @@ export const t = texts({
     volume: (name) => `卷 ${name}`,
     volumeNote: (logical, physical, total) =>
       `${logical} 数据实际占用 ${physical}，总容量 ${total}`,
+    copies: (count) => `按 df 计为 ${count} 份数据`,
     storedOn: (path, host) => `存储主机 ${host} 上的 ${path}`,
     spaceOf: (name) => `卷 ${name} 的空间分布`,
     part: '部分',

@@ -60,7 +60,8 @@ export function Volume({
       title={t().volume(volume.name)}
       note={
         <Aged>
-          {t().volumeNote(bytes(logical), bytes(physical), bytes(total))} · {volume.driver} ·{' '}
+          {t().volumeNote(bytes(logical), bytes(physical), bytes(total))}
+          {volume.copies !== undefined && ` · ${t().copies(volume.copies)}`} · {volume.driver} ·{' '}
           {where}
         </Aged>
       }

@@ -1,0 +1,135 @@
+/** Keeps a member's WAL where the manifest wants it, and keeps data without their WAL from being used. */
+import { dirname } from 'node:path';
+import type { WalFolder } from '../../contract/member-files.ts';
+import type { DataDirectory } from '../../engine/data-directory.ts';
+import type { MemberProblem } from '../../model/report.ts';
+import { walRootOf } from '../../model/storage.ts';
+import { toReport } from '../../system/errors.ts';
+import { walError, type WalFault, walIn } from '../../volume/wal-disk/marks.ts';
+import type { MemberBase } from '../base.ts';
+import type { MemberEnvironment } from '../orders.ts';
+import type { Observation } from './observe.ts';
+
+const COUNT_EVERY_MS = 500;
+
+type Parts = MemberBase<MemberEnvironment> & {
+  data: DataDirectory;
+  observation: Observation | null;
+  now(): number;
+  nowDoing(doing: string): void;
+};
+
+export class WalDisk {
+  /** As of the last look; null if the WAL is in the data directory. */
+  folder: WalFolder | null = null;
+  readonly #member: Parts;
+  #counted = { at: -Infinity, position: '' };
+  #counting: Promise<void> | null = null;
+  #failure: MemberProblem | null = null;
+
+  constructor(member: Parts) {
+    this.#member = member;
+  }
+
+  get #wanted(): string | null {
+    return walRootOf(this.#member.orders.spec, this.#member.place.member);
+  }
+
+  /** Whether the next start moves the WAL. */
+  get isMisplaced(): boolean {
+    return (this.folder && dirname(this.folder.path)) !== this.#wanted;
+  }
+
+  get problems(): MemberProblem[] {
+    return this.#failure !== null && this.isMisplaced ? [this.#failure] : [];
+  }
+
+  /** For each round. While the server runs, it waits for no write. */
+  async look(hasData: boolean, runs: boolean): Promise<void> {
+    const { place, environment, observation } = this.#member;
+    const { walDisk } = environment.machine;
+    // A damaged record is reported by the steps that depend on it.
+    const found = hasData ? await walDisk.readPlace(place.dir).catch(() => null) : null;
+    this.folder = found?.folder ?? null;
+    if (found?.next !== undefined && !runs) await this.#settle().catch(() => undefined);
+    const position = runs ? `${observation?.lsn} ${observation?.received}` : '';
+    const at = this.#member.now();
+    if (this.folder === null || position === this.#counted.position || this.#counting !== null)
+      return;
+    if (runs && at - this.#counted.at < COUNT_EVERY_MS) return;
+    this.#counted = { at, position };
+    this.#counting = walDisk
+      .raiseCounter(place.dir)
+      .catch((error: unknown) => environment.log.debug({ err: error }, 'the WAL was not counted'))
+      .finally(() => (this.#counting = null));
+  }
+
+  /** Waits until nothing is being written beside the data. */
+  async idle(): Promise<void> {
+    await this.#counting;
+  }
+
+  async #settle(): Promise<void> {
+    const { place, environment } = this.#member;
+    await this.idle();
+    await environment.machine.walDisk.settleMove(place.dir, environment.account);
+  }
+
+  /** Of a stopped server. */
+  async fault(): Promise<WalFault | null> {
+    const { place, environment, data } = this.#member;
+    const { walDisk } = environment.machine;
+    await this.#settle();
+    const { folder = null, counter = 0 } = (await walDisk.readPlace(place.dir)) ?? {};
+    this.folder = folder;
+    if (folder === null) return null;
+    const fault = await walDisk.faultOf(folder, counter);
+    // A manifest that names another place has given that disk up.
+    if (fault === 'unmounted' && this.isMisplaced) return 'missing';
+    return fault ?? ((await data.walLink()) === walIn(folder) ? null : 'missing');
+  }
+
+  /** Before the data are started, or vote. */
+  async require(): Promise<void> {
+    const fault = await this.fault();
+    if (fault !== null) throw walError(this.folder!, fault);
+  }
+
+  /** Before the data are replaced. The new ones would put their WAL into the empty mount point. */
+  async requireMounted(): Promise<void> {
+    if ((await this.fault().catch(() => null)) === 'unmounted')
+      throw walError(this.folder!, 'unmounted');
+  }
+
+  /** Before a start. If the WAL can't be moved, the server starts with it where it is. */
+  async place(): Promise<void> {
+    await this.require();
+    if (!this.isMisplaced) return;
+    const { place, environment } = this.#member;
+    const root = this.#wanted;
+    const where = root ?? 'the data directory';
+    this.#member.nowDoing(`moving its WAL to ${where}`);
+    this.#failure = null;
+    try {
+      const to =
+        root === null ? null : { root, name: `${place.cluster}-${place.group}-${place.member}` };
+      await environment.machine.walDisk.moveWal(place.dir, environment.account, to);
+    } catch (error) {
+      const message = `its WAL could not be moved to ${where}: ${toReport(error).message}`;
+      const hint = `PostgreSQL's account must be able to reach that folder, which needs room for all of pg_wal; then \`pgorbit restart ${place.member}\``;
+      this.#failure = {
+        code: 'wal-not-moved',
+        level: 'warning',
+        message,
+        hint,
+        since: new Date().toISOString(),
+      };
+      this.#member.tell({
+        level: 'warning',
+        kind: 'wal-not-moved',
+        message: `${place.member}: ${message}`,
+      });
+    }
+    await this.require();
+  }
+}

@@ -1,0 +1,68 @@
+/**
+ * Moves the WAL of a stopped server to another disk, or back into its data directory. The new place is
+ * recorded first, and pg_wal itself then says which of the two counts.
+ */
+import { randomBytes } from 'node:crypto';
+import { join } from 'node:path';
+import type { WalFolder } from '../../contract/member-files.ts';
+import type { Account } from '../../system/account.ts';
+import { removeDurable, syncFolder } from '../../system/durable.ts';
+import { makePassable, syncTree } from '../../system/files.ts';
+import { giveTo } from '../../system/os-user.ts';
+import { mkdir } from '../../system/paths/fs.ts';
+import { withOwn } from '../../system/paths/held.ts';
+import { dataIn } from '../data-folder.ts';
+import {
+  mountOf,
+  readPlace,
+  removeWalFolder,
+  WAL_FILE,
+  walIn,
+  writeCounter,
+  writePlace,
+} from './marks.ts';
+import { settleWal, switchWal } from './tasks.ts';
+
+/** Completes a move that has replaced pg_wal, and otherwise takes it back. */
+export async function settleMove(dir: string, account: Account): Promise<void> {
+  const { next, ...place } = (await readPlace(dir)) ?? { folder: null, counter: 0 };
+  if (next === undefined) return;
+  const link = await account.run(settleWal, { data: await dataIn(dir, account) });
+  const [folder, spare] = link === walIn(next) ? [next, place.folder] : [place.folder, next];
+  // The disk of the spare one may be the reason for the move, or for its failure.
+  await removeWalFolder(spare).catch(() => undefined);
+  await (folder === null ? disownWal(dir) : writePlace(dir, { ...place, format: 1, folder }));
+}
+
+/** @param to the folder of the manifest and a name for people; null for the data directory */
+export async function moveWal(
+  dir: string,
+  account: Account,
+  to: { root: string; name: string } | null,
+): Promise<void> {
+  const place = (await readPlace(dir)) ?? { format: 1, folder: null, counter: 0 };
+  const next: WalFolder | null = to && {
+    path: join(to.root, `${to.name}-${randomBytes(6).toString('hex')}`),
+    mount: await mountOf(to.root),
+  };
+  await writePlace(dir, { ...place, next });
+  try {
+    if (next !== null) {
+      // New folders above it have to be durable, too.
+      const first = await makePassable(next.path);
+      await writeCounter(next, place.counter);
+      await withOwn(next.path, async (held) => {
+        await mkdir(join(held, 'pg_wal'), { mode: 0o700 });
+        await giveTo(join(held, 'pg_wal'), account.user);
+      });
+      await syncFolder(next.path);
+      await (first === next.path ? syncFolder : syncTree)(to!.root);
+    }
+    await account.run(switchWal, { data: await dataIn(dir, account), to: walIn(next) });
+  } finally {
+    await settleMove(dir, account);
+  }
+}
+
+/** After this, the deletion of the member's folder leaves the WAL folder alone. */
+export const disownWal = (dir: string): Promise<void> => removeDurable(join(dir, WAL_FILE));

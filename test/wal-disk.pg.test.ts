@@ -1,0 +1,251 @@
+/** WAL on a disk of its own: moves, copies, and disks that are absent, empty or have gone back in time. */
+import { mkdir, readdir, readlink, rm, writeFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
+import { readPlace } from '../src/volume/wal-disk/marks.ts';
+import { askMember, targetsIn } from './support/ask.ts';
+import { TestCluster } from './support/cluster.ts';
+import { targetsOf } from './support/connect.ts';
+import { queryAt } from './support/old-servers.ts';
+import { mustRun, runProgram } from './support/program.ts';
+import { makeTestVolume, type TestVolume, whyNoImages } from './support/volume.ts';
+import { Writer } from './support/writer.ts';
+import { amcheck, NEW_BIN, OLD_BIN, SAMPLE, UPGRADE } from './support/major-upgrade.ts';
+import { longTest } from '../src/system/testing/long-tests.ts';
+
+const whyNot = await whyNoImages();
+const NOTE = whyNot === null ? '' : ` (skipped: ${whyNot})`;
+const NAMES = ['n1', 'n2', 'n3'];
+
+let cluster: TestCluster;
+let writer: Writer;
+let dirOf: (member: string) => string;
+
+const up = (group: string, top = '') =>
+  cluster.up(`cluster: test
+hosts: { h1: { address: 127.0.0.1, port: ${cluster.firstPort} } }
+${top}
+groups:
+  main: { ${group}, members: { ${NAMES.map((name, at) => `${name}: { role: ${at ? 'replica' : 'primary'}, port: ${cluster.firstPort + 20 + at} }`).join(', ')} } }
+`);
+const walOf = async (member: string) => dirname(await readlink(join(dirOf(member), 'data/pg_wal')));
+const counterOf = async (member: string) => (await readPlace(dirOf(member)))!.counter;
+const copy = (from: string, to: string) =>
+  mustRun('sh', ['-c', 'until rm -rf "$1" && cp -a "$0" "$1"; do :; done', from, to]);
+
+async function startWriter(): Promise<void> {
+  const targets = await targetsIn(cluster);
+  writer = await Writer.start({ targets: () => targets, pauseMs: 50 });
+}
+
+/** All commits are there, and the disk has one folder for each member and no other. */
+async function expectSound(root: string, others = 0): Promise<void> {
+  await cluster.waitHealthy();
+  const { count } = writer.acknowledgements;
+  await expect.poll(() => writer.acknowledgements.count).toBeGreaterThan(count);
+  expect((await writer.verify()).missing).toEqual([]);
+  for (const name of NAMES) expect(await walOf(name)).toContain(`${root}/test-main-${name}-`);
+  await expect.poll(() => readdir(root)).toHaveLength(NAMES.length + others);
+}
+
+/** Saves a folder of the primary, and waits until that is outdated. */
+async function outdated(folder: string, member: string): Promise<string> {
+  const saved = join(cluster.folder, 'saved');
+  await copy(folder, saved);
+  const counter = await counterOf(member);
+  await expect.poll(() => counterOf(member)).toBeGreaterThan(counter + 2);
+  return saved;
+}
+
+describe.skipIf(whyNot !== null)(`on a shared volume${NOTE}`, () => {
+  let volume: TestVolume;
+  let root: string;
+  const apply = (more: string) =>
+    up(
+      `volume: main, archive: ${cluster.folder}/backups${more}`,
+      `volumes: { main: ${volume.path} }`,
+    );
+  afterAll(async () => {
+    await writer.stop();
+    await cluster.destroy();
+    await volume.destroy();
+  });
+
+  test('a running group moves its WAL', async () => {
+    volume = await makeTestVolume({ fs: 'btrfs', size: 3 * 1024 ** 3 });
+    cluster = await TestCluster.open({ volumes: [volume.path] });
+    root = join(cluster.folder, 'wal');
+    dirOf = (member) => join(volume.path, 'test/main', member);
+    await apply('');
+    await startWriter();
+    await apply(`, wal: ${root}`);
+    await expectSound(root);
+    expect(await askMember(cluster, 'show wal_recycle')).toBe('on');
+  });
+
+  test('reclones, a branch and a failover get WAL of their own', async () => {
+    const before = await walOf('n2');
+    await cluster.must('volume', 'reclaim', '--reclone');
+    expect(await walOf('n2')).not.toBe(before);
+    await askMember(cluster, 'create table last as select 1');
+    await cluster.must('branch', 'create', 'side');
+    const { uri } = await cluster.must<{ uri: string }>('branch', 'uri', 'side');
+    expect(await queryAt(targetsOf(uri)[0]!, 'table last')).toHaveLength(1);
+    await expect(walOf('side.branch')).rejects.toThrow('EINVAL');
+    await cluster.must('branch', 'rm', 'side');
+    await cluster.kill('n1');
+    await expect.poll(async () => (await cluster.group()).term).toBeGreaterThan(1);
+    await expectSound(root);
+  });
+
+  test("nobody is promoted while the primary's WAL has gone back in time", async () => {
+    const { name, pid } = await cluster.primary();
+    const [wal, right] = [await walOf(name), join(cluster.folder, 'right')];
+    const saved = await outdated(wal, name);
+    await cluster.killAgent('h1');
+    process.kill(pid!, 'SIGQUIT');
+    await expect.poll(() => readdir('/proc')).not.toContain(String(pid));
+    await copy(wal, right);
+    await copy(saved, wal);
+    const { count } = writer.acknowledgements;
+    await cluster.cli('up', '--timeout', '5s');
+    await expect.poll(() => cluster.story()).toContain('its disk has gone back in time');
+    expect(await cluster.group()).toMatchObject({ state: 'down' });
+    expect(writer.acknowledgements.count).toBe(count);
+    await cluster.killAgent('h1');
+    await copy(right, wal);
+    await cluster.must('up');
+    await expectSound(root);
+  });
+
+  test('a restore in place keeps the former WAL until it is undone and discarded', async () => {
+    await cluster.must('backup');
+    await askMember(cluster, 'create table later ()');
+    await writer.stop();
+    await cluster.must('restore', '--in-place', '--at', 'end', '--yes');
+    expect(await askMember(cluster, "select to_regclass('later')")).toBeNull();
+    await cluster.must('restore', '--undo', '--yes');
+    expect(await askMember(cluster, "select to_regclass('later')")).toBe('later');
+    await cluster.must('restore', '--discard', '--yes');
+    await cluster.waitHealthy();
+    await expect.poll(() => readdir(root)).toHaveLength(NAMES.length);
+  });
+
+  test('without the key, the WAL moves back', async () => {
+    await apply('');
+    expect((await writer.verify()).missing).toEqual([]);
+    expect(await readdir(root)).toEqual([]);
+  });
+});
+
+describe.skipIf(whyNot !== null)(`in a quorum group${NOTE}`, () => {
+  let root: string;
+  afterAll(async () => {
+    await writer.stop();
+    await cluster.destroy();
+  });
+
+  test('a new group has its WAL there from the start', async () => {
+    cluster = await TestCluster.open();
+    root = join(cluster.folder, 'wal');
+    dirOf = (member) => join(cluster.home, 'test/h1/members/main', member, 'storage');
+    for (const one of [root, `${root}-disk`]) await mkdir(one);
+    await mustRun('mount', ['--bind', `${root}-disk`, root]);
+    await up(`storage: local, commit: quorum, wal: ${root}`);
+    await startWriter();
+    await expectSound(root);
+  });
+
+  test.each(['older WAL', 'older data', "another member's WAL", 'no WAL'])(
+    'a primary with %s neither starts nor votes, and is copied again',
+    async (fault) => {
+      const { name, pid } = await cluster.primary();
+      const wal = await walOf(name);
+      const lost = fault === 'older data' ? dirOf(name) : wal;
+      const saved = await outdated(
+        fault.startsWith('older') ? lost : await walOf(NAMES.find((one) => one !== name)!),
+        name,
+      );
+      await cluster.killAgentAndWatchdogs('h1');
+      process.kill(pid!, 'SIGQUIT');
+      await expect.poll(() => readdir('/proc')).not.toContain(String(pid));
+      await (fault === 'no WAL' ? rm(wal, { recursive: true }) : copy(saved, lost));
+      await cluster.must('up');
+      expect((await cluster.primary()).name).not.toBe(name);
+      expect(await walOf(name)).not.toBe(wal);
+      // A folder without the right mark is not deleted.
+      await expectSound(root, Number(fault.startsWith('another')));
+      await rm(wal, { recursive: true, force: true });
+    },
+  );
+
+  test('a member that cannot use the new place runs on, and a full disk is named', async () => {
+    const small = join(cluster.folder, 'small');
+    await mkdir(small);
+    await mustRun('mount', ['-t', 'tmpfs', '-o', 'size=8m,mode=755', 'none', small]);
+    const { name } = (await cluster.group()).members.find(({ role }) => role === 'replica')!;
+    const problems = async () =>
+      (await cluster.member(name)).problems.map(({ message }) => message).join();
+    const file = join(cluster.folder, 'small.yaml');
+    const { document } = await cluster.call('GET /v1/cluster', {});
+    await writeFile(file, document!.manifest.replace(`${name}: {`, `${name}: { wal: ${small},`));
+    await cluster.cli('up', file, '--timeout', '10s');
+    await expect.poll(problems).toContain('its WAL could not be moved');
+    await expect.poll(() => cluster.member(name)).toMatchObject({ state: 'streaming' });
+    expect(await readdir(small)).toEqual([]);
+    await mustRun('mount', ['-o', 'remount,size=400m', small]);
+    await cluster.must('restart', name);
+    await expect.poll(async () => readdir(await walOf(name))).toContain('pgorbit.reserve');
+    await runProgram('dd', ['if=/dev/zero', `of=${small}/filler`, 'bs=1M', 'count=400']);
+    await expect.poll(problems).toContain('the disk of its WAL is full');
+    await rm(`${small}/filler`);
+    await up(`storage: local, commit: quorum, wal: ${root}`);
+    await expectSound(root);
+  });
+
+  test('a disk that is not mounted is waited for, and `destroy` empties it', async () => {
+    const before = await Promise.all(NAMES.map(walOf));
+    await cluster.must('down');
+    await mustRun('umount', [root]);
+    await cluster.cli('up', '--timeout', '5s');
+    await expect.poll(async () => (await cluster.cli('status')).stdout).toContain('is not mounted');
+    expect(await readdir(root)).toEqual([]);
+    await mustRun('mount', ['--bind', `${root}-disk`, root]);
+    await expectSound(root);
+    expect(await Promise.all(NAMES.map(walOf))).toEqual(before);
+    await writer.stop();
+    await cluster.must('destroy', '--yes');
+    expect(await readdir(root)).toEqual([]);
+    await mustRun('umount', [root]);
+  });
+});
+
+const noUpgrade =
+  whyNot ?? (OLD_BIN && NEW_BIN ? null : 'needs full builds of PostgreSQL 15 and 18');
+
+describe.skipIf(noUpgrade !== null)(
+  `a major upgrade${noUpgrade === null ? '' : ` (skipped: ${noUpgrade})`}`,
+  () => {
+    for (const fs of ['btrfs', 'xfs', 'local'] as const)
+      longTest(`and its rollback keep the WAL on its disk: ${fs}`, async () => {
+        const volume = fs === 'local' ? null : await makeTestVolume({ fs, size: 3 * 1024 ** 3 });
+        cluster = await TestCluster.open({ volumes: volume ? [volume.path] : [] });
+        onTestFinished(() => cluster.destroy().then(() => volume?.destroy()));
+        const root = join(cluster.folder, 'wal');
+        await up(
+          `${volume ? 'volume: main' : 'storage: local'}, wal: ${root}`,
+          `engine: { bin: ${OLD_BIN} }\n${volume ? `volumes: { main: ${volume.path} }` : ''}`,
+        );
+        await askMember(cluster, SAMPLE);
+        for (const command of [UPGRADE, ['upgrade', '--rollback']]) {
+          await cluster.must(...command, '--yes');
+          await cluster.waitHealthy();
+          for (const name of NAMES)
+            expect(await askMember(cluster, 'select count(*) from shop.orders', name)).toBe('2572');
+          await amcheck(([program, ...args]) => runProgram(program!, args), await cluster.uri());
+        }
+        await cluster.must('upgrade', '--discard', '--yes');
+        await expect.poll(() => readdir(root)).toHaveLength(NAMES.length);
+      });
+  },
+);
