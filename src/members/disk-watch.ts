@@ -90,7 +90,7 @@ export class DiskWatch {
     );
     this.#space = space === null ? undefined : { ...space, full };
     const wasExhausted = this.#isExhausted;
-    this.#isExhausted = full && space.freeBytes < (wasExhausted ? 2 : 1) * MB;
+    this.#isExhausted = space !== null && space.freeBytes < (wasExhausted ? 2 : 1) * MB;
     const shortage = this.#judge();
     if (shortage !== this.#shortage) {
       this.#shortage = shortage;
