@@ -1,6 +1,10 @@
 /**
  * Caches the definitions of one database's tables and functions for all sessions of a coordinator.
  * After DDL, a coordinator notifies the others and waits until they have reread the definitions.
+ *
+ * That alone would be too late for a statement that has waited for the DDL's locks. So the others are
+ * also told before the commit. From then on the cache is in doubt, and whoever relies on it asks the gtm
+ * whether the transaction has ended. The gtm commits first, so it knows of all that any node has shown.
  */
 import { randomUUID } from 'node:crypto';
 import { quoteLiteral } from '../../engine/quote.ts';
@@ -15,6 +19,7 @@ import { CHANNEL, READ_BUILT_IN } from './definitions.sql.ts';
 import {
   ALL_DEFINITIONS,
   CHANGED_DEFINITIONS,
+  NO_DEFINITIONS,
   oidArray,
   payloadOf,
   readPayload,
@@ -22,7 +27,6 @@ import {
   type Extent,
 } from './extent.ts';
 import { Proofs } from './proofs.ts';
-import { FormerRoutings } from './replaced.ts';
 import { readBuiltIn, type BuiltIn } from './routines.ts';
 import { Tables, type SearchPath } from './tables.ts';
 import { ReadableCopies } from './readable-copies.ts';
@@ -40,6 +44,16 @@ const OTHERS = `
 select pid, application_name from pg_catalog.pg_stat_activity
 where datname = pg_catalog.current_database() and usename = current_user
   and application_name like '${NAME}%' and pid <> pg_catalog.pg_backend_pid()`;
+/** By this lock, a coordinator that connects finds the transactions that it has not been told of. */
+const MARK = `lock pg_catalog.pgxc_map in access share mode;
+select pg_catalog.pg_current_xact_id()::pg_catalog.xid`;
+const MARKED = `
+select backend_xid from pg_catalog.pg_locks join pg_catalog.pg_stat_activity using (pid)
+where relation = pg_catalog.to_regclass('pg_catalog.pgxc_map') and datname = pg_catalog.current_database()
+  and backend_xid is not null`;
+/** A transaction leaves this list when it becomes visible, which is before it releases its locks. */
+const RUNNING =
+  'select backend_xid from pg_catalog.pg_stat_get_activity(null) where backend_xid is not null';
 const POLL_MS = 5;
 /**
  * The time that a coordinator has to read a change. After that, its connection is terminated, so
@@ -55,7 +69,6 @@ const NOTIFICATION = 'A'.charCodeAt(0);
 export class Database {
   /** Whether the gtm has the functions for scopes. It lacks them while its agent is of an earlier release. */
   hasScopes = false;
-  readonly formerRoutings = new FormerRoutings();
   readonly proofs: Proofs;
   readonly readableCopies: ReadableCopies;
   readonly #datanodes: () => readonly string[];
@@ -70,6 +83,10 @@ export class Database {
   #isQueued = false;
   /** For each announcement that is under way, the process IDs that have answered it. */
   readonly #answers = new Map<string, Set<string>>();
+  /** The gtm's transactions that are about to commit DDL, or have done so since the last reload. */
+  readonly #inDoubt = new Set<{ xid: string; extent: Extent }>();
+  /** The first attempts to replace a lost connection. */
+  #reopening: Promise<unknown> | undefined;
   #changes = 0;
   #closed = false;
   readonly #analysts = new Map<string, Analyst>();
@@ -108,6 +125,24 @@ export class Database {
     return this.#tables!;
   }
 
+  get isInDoubt(): boolean {
+    return this.#inDoubt.size > 0;
+  }
+
+  /**
+   * Makes `tables` contain all DDL that any node has shown so far. It waits for no lock.
+   * @param reachesGtm false if the gtm seems to be down, so that nobody can execute DDL
+   * @returns undefined if there is nothing to wait for
+   */
+  acceptInvalidations(reachesGtm: boolean): Promise<void> | undefined {
+    if (!this.isInDoubt)
+      return reachesGtm ? this.#reopening?.then(() => this.acceptInvalidations(false)) : undefined;
+    return this.reload(NO_DEFINITIONS).then(async (hasRead) => {
+      if (!hasRead && !(await this.reload()))
+        throw new ClientError('40001', 'could not read the definitions of tables from the gtm');
+    });
+  }
+
   /** Whether the gtm has recorded the commit of one of these distributed transactions. */
   async hasCommitted(gids: readonly string[]): Promise<boolean> {
     const backend = await this.#open();
@@ -122,7 +157,10 @@ export class Database {
       const opening = this.#connect(GTM).then(async (backend) => {
         backend.user = this.#listener(backend);
         await backend.run(`listen ${CHANNEL}; listen ${READ}`);
+        await this.#findMarked(backend);
         await this.#load(backend, ALL_DEFINITIONS);
+        // Until the connection had its name, nobody has waited for its answer.
+        await this.#findMarked(backend);
         return backend;
       });
       this.#control = opening;
@@ -133,6 +171,11 @@ export class Database {
     return this.#control;
   }
 
+  async #findMarked(backend: Backend): Promise<void> {
+    for (const [xid] of await backend.run(MARKED))
+      this.#inDoubt.add({ xid: xid!, extent: ALL_DEFINITIONS });
+  }
+
   #hear(notification: Fields, backend: Backend): void {
     const [pid, channel, payload] = [
       notification.int32(),
@@ -141,8 +184,9 @@ export class Database {
     ];
     if (channel === READ) this.#answers.get(payload)?.add(String(pid));
     if (channel !== CHANNEL || pid === backend.connection.pid) return;
-    const { extent, id } = readPayload(payload);
-    void this.reload(extent).then(async (hasRead) => {
+    const { extent, id, xid } = readPayload(payload);
+    if (xid !== undefined) this.#inDoubt.add({ xid, extent });
+    void Promise.resolve(xid !== undefined || this.reload(extent)).then(async (hasRead) => {
       if (hasRead && id !== null)
         await backend.run(`notify ${READ}, '${id}'`).catch(() => undefined);
     });
@@ -158,7 +202,11 @@ export class Database {
       },
       lost: () => {
         this.#control = null;
-        if (!this.#closed) void this.#reopen();
+        if (this.#closed) return;
+        const reopening = Promise.race([this.#reopen(), sleep(PATIENCE_MS)]).then(() => {
+          if (this.#reopening === reopening) this.#reopening = undefined;
+        });
+        this.#reopening = reopening;
       },
       answered: () => undefined,
       drained: () => undefined,
@@ -167,10 +215,7 @@ export class Database {
   }
 
   async #reopen(): Promise<void> {
-    while (!this.#closed && this.#control === null) {
-      await this.#open().catch(() => undefined);
-      await sleep(RETRY_MS);
-    }
+    while (!this.#closed && this.#control === null) await this.#open().catch(() => sleep(RETRY_MS));
   }
 
   /** Reads definitions again, without waiting for a lock. Resolves to whether that has succeeded. */
@@ -196,14 +241,18 @@ export class Database {
     return this.#loading;
   }
 
-  async #load(backend: Backend, extent: Extent): Promise<void> {
+  async #load(backend: Backend, wanted: Extent): Promise<void> {
+    const inDoubt = [...this.#inDoubt];
+    const running = inDoubt.length === 0 ? [] : (await backend.run(RUNNING)).flat();
+    const ended = inDoubt.filter(({ xid }) => !running.includes(xid));
+    const extent = ended.reduce((all, one) => widened(all, one.extent), wanted);
+    if (extent.scope?.length === 0 && ended.length === 0) return;
     this.#builtIn ??= readBuiltIn((await backend.run(READ_BUILT_IN))[0]![0]!);
     this.hasScopes ||=
       (await backend.run("select pg_catalog.to_regproc('pg_catalog.pgxc_deparse')"))[0]![0] !==
       null;
-    const before = this.#tables;
-    this.#tables = await this.readIn(backend, before, extent);
-    if (before !== null) this.formerRoutings.note(before, this.#tables, extent.scope);
+    this.#tables = await this.readIn(backend, this.#tables, extent);
+    for (const one of ended) this.#inDoubt.delete(one);
     this.#analysts.clear();
     if (extent.scope !== null) return;
     this.#changes += 1;
@@ -213,18 +262,22 @@ export class Database {
   /**
    * To be called after a transaction that has changed definitions. Resolves when all coordinators
    * have read them again.
+   * @param committing for the call before the commit: the transaction's connection to the gtm. It
+   * then resolves when the caches of all coordinators are in doubt.
    */
-  async announce(extent: Extent): Promise<void> {
+  async announce(extent: Extent, committing?: Backend): Promise<void> {
+    const xid = committing && (await committing.run(MARK))[0]![0]!;
     const backend = await this.#open();
     const before = new Map((await backend.run(OTHERS)).map(([pid, name]) => [pid, name]));
-    await this.reload(extent);
+    if (xid === undefined) await this.reload(extent);
+    else this.#inDoubt.add({ xid, extent });
     // A coordinator that has no name yet may be reading the definitions from before the change.
     const [id, answered] = [randomUUID(), new Set<string>()];
     const isLate = ([pid, name]: (string | null)[]): boolean =>
       name!.endsWith(ANSWERS) ? before.has(pid!) && !answered.has(pid!) : before.get(pid!) === name;
     this.#answers.set(id, answered);
     try {
-      await backend.run(`notify ${CHANNEL}, ${quoteLiteral(payloadOf(extent, id))}`);
+      await backend.run(`notify ${CHANNEL}, ${quoteLiteral(payloadOf(extent, id, xid))}`);
       if (before.size > 0) await awaitOthers(backend, isLate);
     } finally {
       this.#answers.delete(id);

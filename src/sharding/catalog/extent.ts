@@ -12,6 +12,7 @@ export interface Extent {
 
 export const ALL_DEFINITIONS: Extent = { scope: null, renamed: null };
 export const CHANGED_DEFINITIONS: Extent = { scope: null, renamed: [] };
+export const NO_DEFINITIONS: Extent = { scope: [], renamed: [] };
 
 /** With more, a notification would be too long. */
 const MOST_ITEMS = 100;
@@ -40,22 +41,24 @@ export function afterRenaming(names: readonly string[]): Extent {
 /**
  * Returns the payload of a notification. Coordinators of earlier releases only search it for `renamed`.
  * @param id the others answer with it when they have read the definitions
+ * @param xid the gtm's transaction, if it has yet to commit. The others then answer at once.
  */
-export const payloadOf = ({ scope, renamed }: Extent, id: string): string =>
-  JSON.stringify({ id, scope, ...(renamed?.length !== 0 && { renamed }) });
+export const payloadOf = ({ scope, renamed }: Extent, id: string, xid?: string): string =>
+  JSON.stringify({ id, xid, scope, ...(renamed?.length !== 0 && { renamed }) });
 
 /** Any role can send a notification, and agents and earlier releases send no JSON. */
-export function readPayload(payload: string): { extent: Extent; id: string | null } {
+export function readPayload(payload: string): { extent: Extent; id: string | null; xid?: string } {
   const isList = (value: unknown, item: RegExp): value is string[] =>
     Array.isArray(value) && value.every((one) => typeof one === 'string' && item.test(one));
   try {
-    const { id, scope, renamed = [] } = JSON.parse(payload) as Record<string, unknown>;
+    const { id, xid, scope, renamed = [] } = JSON.parse(payload) as Record<string, unknown>;
     const names = isList(renamed, /./) ? renamed : null;
     const oids = isList(scope, /^\d{1,10}$/) && names?.length === 0 ? scope : null;
     const isValid = oids?.every((oid) => Number(oid) < 2 ** 32) === true;
     return {
       extent: { scope: isValid ? oids : null, renamed: names },
       id: typeof id === 'string' && /^[\w-]+$/.test(id) ? id : null,
+      ...(typeof xid === 'string' && { xid }),
     };
   } catch {
     return { extent: payload === '' ? CHANGED_DEFINITIONS : ALL_DEFINITIONS, id: null };

@@ -29,6 +29,8 @@ export interface Column {
 export interface Relation {
   /** Its OID on the gtm. */
   oid: string;
+  /** Changes whenever its rows in the gtm's catalogs do. */
+  version?: number;
   schema: string;
   name: string;
   /** The rows of `local` relations are on the gtm: catalogs, sequences and temporary tables. */

@@ -73,6 +73,10 @@ export class Transaction {
   onUse: ((line: Line) => void) | null = null;
   /** The last work of each transaction of the session, before it is committed. */
   finish: (() => Promise<void>) | null = null;
+  /** Has the last word before each commit of the session. */
+  approve: (() => Promise<void> | undefined) | null = null;
+  /** How often the session's statements have used a node within a transaction. */
+  uses = 0;
   /** The OIDs of the tables that it has created, and the moves of other tables that still stand. */
   readonly createdTables = new Set<string>();
   readonly moves: Move[] = [];
@@ -151,6 +155,11 @@ export class Transaction {
     return (
       nodes.find((node) => this.has(node)) ?? up[Math.floor(Math.random() * up.length)] ?? nodes[0]!
     );
+  }
+
+  /** Whether restart() would lose nothing. */
+  get isEmpty(): boolean {
+    return this.#joined.size === 0;
   }
 
   /** Whether the transaction has used the node. */
@@ -319,6 +328,7 @@ export class Transaction {
       // The server executes this before the caller's statements. If it fails, they must not run.
       backend.run(this.#opening()).catch(() => backend.close());
     }
+    this.uses += 1;
     this.onUse?.(line);
     if (this.#isLocking) this.#lockers.add(line);
     if (writes && !this.isReadOnly) {
@@ -492,6 +502,7 @@ export class Transaction {
       if (this.finish !== null) await this.finish();
       if (this.beforeMoves !== null) await this.beforeMoves();
       if (this.moves.length > 0) await publishMoves(this);
+      await this.approve?.();
       this.#isCommitting = true;
       this.#interrupts.check();
       // No cancel request is on its way, since the statement has not been interrupted.

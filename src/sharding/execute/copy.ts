@@ -15,6 +15,7 @@ import { changeTable } from './copies.ts';
 import { withTimesOf } from './planner.ts';
 import { mentionsTime } from '../plan/time.ts';
 import type { Context } from '../session/context.ts';
+import { describe } from '../session/exchange.ts';
 import { nodesWithAllRows } from '../catalog/distribution.ts';
 import { callsIn } from '../catalog/routines.ts';
 import { prepareQuery } from './select.ts';
@@ -43,7 +44,20 @@ export function copy(text: string, statement: CopyStmt, context: Context): Promi
   if (query !== undefined)
     return transaction.within(() => throughGtm(sql.slice(2, sql.find(1, ')'))));
   const table = targetOf({ CopyStmt: statement }, context.analyst());
-  if (table === null) return onGtm(text);
+  /** The client sends its rows only once, so the plan has to be final before it is asked for them. */
+  const lock = async (): Promise<void> => {
+    const at = sql.at(relation!.location);
+    await describe(
+      (await transaction.on(GTM)).backend,
+      `select from ${sql.slice(at, sql.afterName(at))}`,
+    );
+    await context.revalidation.confirm();
+  };
+  if (table === null)
+    return transaction.within(async () => {
+      if (isFrom === true) await lock();
+      return onGtm(text);
+    });
   const columns = attlist?.map((one) => nameOf(one)!) ?? writableColumns(table);
   const options = new Map(
     list.map((one) => {
@@ -63,6 +77,7 @@ export function copy(text: string, statement: CopyStmt, context: Context): Promi
     }, 'begin isolation level repeatable read');
   }
   return transaction.within(async () => {
+    await lock();
     const format = filename === undefined ? formatOf(options) : null;
     const hasCondition = statement.whereClause !== undefined;
     const { tables } = context.analyst();

@@ -144,7 +144,7 @@ async function defineEverywhere(
   const { backend: gtm } = await transaction.on(GTM, writes);
   const { end, scope } = await defineOnGtm(gtm, sql, statement, clause, context);
   if (remote !== null) {
-    await noteReplacing(statement, context);
+    noteReplacing(statement, context);
     const lines = await onAll(database.datanodes.map((node) => transaction.on(node, writes)));
     if (kind === 'DoStmt')
       await onAll(
@@ -316,6 +316,8 @@ async function createAs(
   );
   // With IF NOT EXISTS, a duplicate_table notice means that the table already existed.
   if (into!.skipData || end.includes('\0C42P07\0')) return end;
+  // The query has its locks on the gtm now, and may have waited for them.
+  await context.readDefinitions();
   const { schemaname = context.analyst().path.schemas[0]!, relname } = into!.rel!;
   const table = `${isTemporary ? 'pg_temp' : quoteIdent(schemaname)}.${quoteIdent(relname!)}`;
   // Qualify any relation in the query that has the new table's name, or the new table could hide

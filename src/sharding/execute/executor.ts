@@ -5,6 +5,7 @@ import { traitsByWords, type Traits } from '../../router/sql/traits.ts';
 import { commandComplete, emptyQueryResponse, noticeResponse } from '../../wire/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import type { Analysis } from '../plan/analysis.ts';
+import type { Tables } from '../catalog/tables.ts';
 import { Unread } from '../catalog/unread.ts';
 import { readLongInsert } from '../plan/long-insert.ts';
 import { inTurns, LONG_TEXT } from '../plan/turns.ts';
@@ -13,7 +14,7 @@ import type { Context } from '../session/context.ts';
 import { close, describe, SYNC, withFormats, type Description } from '../session/exchange.ts';
 import { AnswerSoFar } from './old-map.ts';
 import { withValues } from './parameter.ts';
-import type { Prepared, Request } from '../session/request.ts';
+import { builtInTypes, isUserType, type Prepared, type Request } from '../session/request.ts';
 import { checkColumns } from '../session/result-type.ts';
 import type { SessionView } from '../session/session-view.ts';
 import { maySignal, runSignaling } from '../session/signals.ts';
@@ -37,6 +38,9 @@ const BEFORE_SNAPSHOT = /^\s*(?:set|begin|start|commit|end|rollback|abort)\b/i;
 
 /** Saves the most frequent statements a second search for their shape. */
 const routedTraits = new WeakMap<Analysis, Traits>();
+
+/** The definitions with which the types of a prepared statement's parameters were last inferred. */
+const inferredWith = new WeakMap<Request['types'], WeakRef<Tables>>();
 
 function traitsFor(text: string, analysis: Analysis): Traits {
   let traits = routedTraits.get(analysis);
@@ -76,6 +80,8 @@ export abstract class Executor {
     transaction.beginStatement();
     const holding = transaction.connections.hold(transaction.status === 'I');
     if (holding !== undefined) await holding;
+    if (context.database.isInDoubt && !BEFORE_SNAPSHOT.test(request.text))
+      await this.view.acceptInvalidations();
     // This comes first, because refresh() runs a query on the gtm.
     if (transaction.awaitsSnapshot) await this.takeSnapshot(request.text);
     // A statement such as LOCK reads no setting, and must not get a snapshot from refresh().
@@ -103,6 +109,9 @@ export abstract class Executor {
     if (analysis.kind === 'modes') return this.#setModes(request);
     if (analysis.kind === 'refused' && analysis.error instanceof Unread)
       return this.view.read(analysis.error).then(() => this.run(request));
+    this.analysed(analysed, analysis);
+    if (request.messagesFor !== null && request.types.some(isUserType))
+      request = await this.#withUserTypes(request);
     const traits = traitsFor(analysed, analysis);
     const succeeded = transaction.connections.note(traits);
     const end = await (this.view.mayChange(traits, analysis)
@@ -117,6 +126,19 @@ export abstract class Executor {
     return end;
   }
 
+  /** A datanode has to infer user-defined types, so it gets the parameters only while it would infer the same. */
+  async #withUserTypes(request: Request): Promise<Request> {
+    const { text, types } = request;
+    const { tables } = this.view.analyst;
+    this.context.revalidation.usesColumns();
+    if (inferredWith.get(types)?.deref() === tables) return request;
+    const { backend: gtm } = await this.context.transaction.reach(GTM);
+    const { parameters } = await describe(gtm, text, builtInTypes(types));
+    if (parameters.join() !== types.join()) return { ...request, messagesFor: null };
+    inferredWith.set(types, new WeakRef(tables));
+    return request;
+  }
+
   #run(request: Request, statement: Statement): Promise<Buffer> {
     return statement.kind !== 'routed' && maySignal(request.text)
       ? this.#signal(request)
@@ -127,12 +149,13 @@ export abstract class Executor {
   async #set(request: Request, statement: Statement, traits: Traits): Promise<Buffer> {
     const { transaction } = this.context;
     const { connections } = transaction;
-    const isFirst = ![...transaction.lines].some(({ node }) => transaction.has(node));
+    const isFirst = transaction.isEmpty;
     const wasIdle = transaction.status === 'I';
     this.answer.begin();
     try {
       return await this.execute(request, statement);
     } catch (error) {
+      await this.context.revalidation.confirm();
       const rest = isFirst ? this.answer.rest(request) : null;
       if (rest === null || !(error instanceof UpstreamError) || !connections.startAfresh(error))
         throw error;
@@ -145,6 +168,9 @@ export abstract class Executor {
 
   /** It may throw at once instead of rejecting. */
   protected abstract execute(request: Request, statement: Statement): Promise<Buffer>;
+
+  /** Called when the cached definitions have decided how a statement runs. */
+  protected analysed(_text: string, _statement: Statement): void {}
 
   /** Called before a statement that is likely to leave something in the processes that run it. */
   protected leavesState(_statement: Statement): void {}
@@ -218,7 +244,7 @@ export abstract class Executor {
     const found = transaction.onAtOnce(node, writes);
     const line = found instanceof Promise ? await found : found;
     if (maxRows > 0) transaction.portals.set(portal, { node, portal });
-    const outgoing = messagesFor(line.backend);
+    const outgoing = messagesFor(line);
     return await line.pass(outgoing instanceof Promise ? await outgoing : outgoing);
   }
 
@@ -226,6 +252,9 @@ export abstract class Executor {
   protected async describe(request: Request): Promise<Description> {
     const { backend: gtm } = await this.context.transaction.reach(GTM);
     const description = await describe(gtm, request.text, request.types);
+    // This is where a statement usually waits for DDL.
+    this.context.revalidation.usesColumns();
+    await this.context.revalidation.check();
     checkColumns(request, description.columns);
     return description;
   }

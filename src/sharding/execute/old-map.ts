@@ -6,6 +6,7 @@ import type { Request } from '../session/request.ts';
 
 /** ParseComplete, BindComplete, RowDescription and NoData. */
 const BEFORE_ROWS = new Set(Buffer.from('12Tn'));
+const NOTICE = 'N'.charCodeAt(0);
 const HEAD = 5;
 
 export const oldMap = (): ClientError => new ClientError('40001', OLD_MAP);
@@ -15,9 +16,21 @@ export const isOldMap = (error: unknown): boolean =>
     ? error.error.message === OLD_MAP
     : error instanceof ClientError && error.message === OLD_MAP;
 
+/** Returns the number of messages if all are whole and of those that precede the rows, or else null. */
+export function countBeforeRows(bytes: Buffer): number | null {
+  let [at, count] = [0, 0];
+  for (; at + HEAD <= bytes.length && BEFORE_ROWS.has(bytes[at]!); count += 1)
+    at += 1 + bytes.readInt32BE(at + 1);
+  return at === bytes.length ? count : null;
+}
+
+/** Whether the bytes are one NoticeResponse. */
+export const isNotice = (bytes: Buffer): boolean =>
+  bytes[0] === NOTICE && bytes.length >= HEAD && bytes.length === 1 + bytes.readInt32BE(1);
+
 /** Tracks how much of the answer to a statement the client has received. */
 export class AnswerSoFar {
-  /** The number of messages that precede the rows; null if the client has received anything else. */
+  /** The number of messages that precede the rows; null if the client has received more than these and notices. */
   #count: number | null = null;
 
   begin(): void {
@@ -25,11 +38,9 @@ export class AnswerSoFar {
   }
 
   add(bytes: Buffer): void {
-    for (let at = 0; this.#count !== null && at < bytes.length;) {
-      const precedesRows = BEFORE_ROWS.has(bytes[at]!) && at + HEAD <= bytes.length;
-      at += precedesRows ? 1 + bytes.readInt32BE(at + 1) : Infinity;
-      this.#count = at <= bytes.length ? this.#count + 1 : null;
-    }
+    if (this.#count === null || isNotice(bytes)) return;
+    const count = countBeforeRows(bytes);
+    this.#count = count === null ? null : this.#count + count;
   }
 
   /** Returns a request that sends the rest of the answer, or null if it is too late for that. */

@@ -5,7 +5,6 @@ import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
 import { Unread } from '../catalog/unread.ts';
 import { OWN_STATEMENT } from '../catalog/proofs.ts';
-import type { Tables } from '../catalog/tables.ts';
 import { mentionsTime } from '../plan/time.ts';
 import { changeTable } from './copies.ts';
 import { asRefusal, guarded } from './guards.ts';
@@ -21,7 +20,7 @@ import { mayReadClock, withOneClock } from './clock-words.ts';
 import { refuseIfApplied } from './policies.ts';
 import { copy } from './copy.ts';
 import { define } from './define.ts';
-import type { Description, Wanted } from '../session/exchange.ts';
+import type { Wanted } from '../session/exchange.ts';
 import { Executor, type Engine, type Statement } from './executor.ts';
 import { explain } from './explain.ts';
 import { CHANGES, functionsIn, inspect } from '../plan/inspect.ts';
@@ -34,11 +33,13 @@ import { maintain } from './maintain.ts';
 import { isOldMap } from './old-map.ts';
 import { literal, withValues } from './parameter.ts';
 import { rewritten, type Request } from '../session/request.ts';
+import type { SessionView } from '../session/session-view.ts';
+import { OutdatedPlan } from './revalidation.ts';
 import { prepareQuery } from './select.ts';
 import { beginIsolated, takesSnapshot } from '../commit/snapshot.ts';
 import { replaceParameters, SqlText } from '../plan/sql-text.ts';
 import { runStatement } from './statement.ts';
-import { GTM, unknownIfLost } from '../nodes.ts';
+import { GTM } from '../nodes.ts';
 import { isHeldCursor, kindOf, locksRows, parseStatement } from '../plan/tree.ts';
 import { commitsItself, defersOnGtm, runCommitting, runDeferredTriggers } from './own-commits.ts';
 
@@ -50,33 +51,46 @@ const DOES_NOT_WAIT = /\b(?:nowait|skip)\b/i;
 const canRunDirectly = ({ messagesFor, maxRows }: Request): boolean =>
   messagesFor !== null && maxRows === 0;
 
-const hasNewColumns = ({ columns }: Description, tables: Tables): boolean =>
-  columns.some(
-    ({ table, number }) =>
-      number > 0 && tables.withOid(String(table))?.columns.every((one) => one.number !== number),
-  );
-
 export const POSTGRES_ENGINE: Engine = {
   executor: (context, view) => new PostgresExecutor(context, view),
 };
 
 class PostgresExecutor extends Executor {
-  /** Routes the statement again if rows have moved. */
+  constructor(context: Context, view: SessionView) {
+    super(context, view);
+    context.transaction.approve = () =>
+      context.revalidation.confirm()?.then(() => view.announceCommit()) ?? view.announceCommit();
+  }
+
+  /** Plans the statement again if definitions have changed, or rows have moved. */
   override async run(request: Request): Promise<Buffer> {
-    const { transaction, database } = this.context;
-    const isAlone = transaction.status === 'I';
-    if (isAlone) this.answer.begin();
-    for (let rest: Request | null = request, attempt = 1; ; attempt += 1)
+    const { transaction, database, revalidation } = this.context;
+    const [isAlone, isFirst] = [transaction.status === 'I', transaction.isEmpty];
+    this.answer.begin();
+    for (let rest: Request | null = request, moves = 0; ;)
       try {
-        return await super.run(rest);
-      } catch (error) {
-        if (!isOldMap(error)) throw error;
-        if (isAlone) await transaction.rollback();
+        const end = await super.run(rest);
+        const confirming = revalidation.confirm();
+        if (confirming !== undefined) await confirming;
+        return end;
+      } catch (cause) {
+        const error = await revalidation.explain(cause);
+        const isOutdated = error instanceof OutdatedPlan;
+        if (!isOutdated && !isOldMap(error)) throw error;
+        if (isFirst) await (isAlone ? transaction.rollback() : transaction.restart());
         // The coordinator may not have heard of the move yet.
-        await database.reload();
-        rest = isAlone && attempt < ATTEMPTS ? this.answer.rest(request) : null;
+        if (!isOutdated) await database.reload();
+        const mayRepeat = isOutdated
+          ? isFirst || error.isEarly
+          : isFirst && (moves += 1) < ATTEMPTS;
+        rest = mayRepeat ? this.answer.rest(request) : null;
         if (rest === null) throw error;
+        this.view.rolledBack();
       }
+  }
+
+  protected override analysed(text: string, statement: Analysis): void {
+    this.context.revalidation.begin(text, statement);
   }
 
   override async takeSnapshot(text: string): Promise<void> {
@@ -138,11 +152,9 @@ class PostgresExecutor extends Executor {
     if (analysis.locksRows) transaction.noteLocking();
     // A transaction of one statement on one node has one time anyway.
     const hasTime = !isAlone && analysis.time !== null;
-    // Outside a transaction block, the datanode would commit without the barrier. With REPEATABLE
-    // READ, it could also take its snapshot before rows that are being moved have arrived.
-    const needsCommit = writes && (!context.barrier.isOff || transaction.mayHoldAdvisoryLocks);
-    const needsBarrier = needsCommit || transaction.isIsolatedByDefault;
-    if (!runsCode && !(isAlone && needsBarrier))
+    // Outside a transaction block, the datanode would commit without the barrier, and before the plan is
+    // confirmed. With REPEATABLE READ, it could also take its snapshot before moved rows have arrived.
+    if (!runsCode && !(isAlone && (writes || transaction.isIsolatedByDefault)))
       return this.#onDatanode(node, forwarded, writes, hasTime);
     return transaction.within(async (isNew) => {
       if (isNew) await beginIsolated(context, [node]);
@@ -213,7 +225,10 @@ class PostgresExecutor extends Executor {
     if (!analysis.runsCode) return this.onGtm(timed, analysis);
     if (transaction.status === 'I' && commitsItself(request.text, this.view.analyst)) {
       if (analysis.takesAdvisoryLocks) transaction.mayHoldAdvisoryLocks = true;
-      return runCommitting(request, context);
+      // What has committed can't begin again.
+      return Promise.resolve(context.revalidation.confirm()).then(() =>
+        runCommitting(request, context),
+      );
     }
     // The code may write, so a commit of its own that is not confirmed has to be reported.
     return transaction.within((isNew) =>
@@ -230,12 +245,8 @@ class PostgresExecutor extends Executor {
     const timed = hasTime ? { ...request, text: withTimesOf(context, request.text) } : request;
     if (request.messagesFor === null && request.formats.includes(1))
       return this.described(timed, async (text, description) => {
-        const run = (wanted: Wanted, inner: Context): Promise<Buffer> => {
-          const answer = runOn(node, text, wanted, inner, writes);
-          return writes && context.transaction.status === 'I'
-            ? answer.catch(unknownIfLost)
-            : answer;
-        };
+        const run = (wanted: Wanted, inner: Context): Promise<Buffer> =>
+          runOn(node, text, wanted, inner, writes);
         return (await needsOidsOfGtm(description, request, context))
           ? throughGtm(description, request, context, run)
           : run(request, context);
@@ -298,11 +309,6 @@ class PostgresExecutor extends Executor {
     const { transaction } = context;
     this.view.checkArrays();
     return this.described(request, async (written, description) => {
-      // The statement may have waited for ALTER TABLE, which is announced only after its commit.
-      if (hasNewColumns(description, this.view.analyst.tables)) {
-        await context.database.reload();
-        await this.view.refresh();
-      }
       const long = request.sample === undefined ? null : await inTurns(readLongInsert(written));
       const statement = parseStatement(long?.sample ?? written);
       this.#noteLocks(statement);
@@ -398,6 +404,7 @@ class PostgresExecutor extends Executor {
     const sql = new SqlText(request.text);
     const at = sql.find(0, 'execute');
     const analysis = this.view.analyst.analyse(query);
+    this.analysed(query, analysis);
     const written = params.length > 0 ? sql.list(at + 2) : [];
     const { runsCode } = inspect(params, this.view.analyst);
     const isLocal =

@@ -13,8 +13,12 @@ import { plannerOf, withTimesOf } from './planner.ts';
 import { partsToRead } from './copied-columns.ts';
 
 /** Collects the rows of a plan's parts, and returns its statement for the gtm. */
-const filled = async (plan: QueryPlan, context: Context): Promise<string> =>
-  fill(plan, await collect(await partsToRead(plan, context), context, true));
+async function filled(plan: QueryPlan, context: Context): Promise<string> {
+  const rows = await collect(await partsToRead(plan, context), context, true);
+  // No rollback would release the advisory locks that the statement may take.
+  await context.revalidation.check();
+  return fill(plan, rows);
+}
 
 /**
  * Collects the rows that a statement reads from distributed tables, in the open transaction.

@@ -257,8 +257,12 @@ export class Analyst {
     }
     if (kind === 'CopyStmt' || citusCallIn(statement) !== null) return planned;
     if (found.isLocal && !(effects.runsCode && isHeldCursor(statement))) {
+      // The view may read distributed tables by the time that the statement has its lock.
+      const writesFromView =
+        (found.targets.length > 0 || this.tables.routines.writeOnGtm(found.functions)) &&
+        [...found.relations.values()].some((one) => one.definition !== null);
       // Any other cursor runs when it is fetched from.
-      const runsCode = effects.runsCode && kind !== 'DeclareCursorStmt';
+      const runsCode = (effects.runsCode || writesFromView) && kind !== 'DeclareCursorStmt';
       const time = effects.time === 'text' ? 'text' : null;
       return this.#onGtm(text, found.functions, { runsCode, time }, found.targets.length > 0);
     }

@@ -60,29 +60,19 @@ export const usesNoDefinitions = (statement: Node): boolean =>
   (subjectOf(statement) !== null && !computesValues(statement)) || 'CommentStmt' in statement;
 
 /**
- * Whether a name may mean another table after this statement, a table's key may have another name or
- * position, or a column another default.
- * @param isTaken whether a relation has or has had this name
+ * Whether a name may mean another table after this statement, or a table's key may have another name or position.
+ * @param isTaken whether a relation has this name
  */
 export function mayReplaceTables(statement: Node, isTaken: (name: string) => boolean): boolean {
   if ('CreateStmt' in statement) return isTaken(statement.CreateStmt.relation!.relname!);
   if ('CreateTableAsStmt' in statement)
     return isTaken(statement.CreateTableAsStmt.into!.rel!.relname!);
   if ('AlterTableStmt' in statement)
-    return statement.AlterTableStmt.cmds!.some((one) =>
-      /^AT_(?:(?:Add|Drop)(?:Column|Identity)|ColumnDefault)$/.test(
-        (one as { AlterTableCmd: AlterTableCmd }).AlterTableCmd.subtype!,
-      ),
+    return statement.AlterTableStmt.cmds!.some(
+      (one) => (one as { AlterTableCmd: AlterTableCmd }).AlterTableCmd.subtype === 'AT_DropColumn',
     );
-  return /^(?:Rename|AlterObjectSchema|AlterDomain|CreateSchema|Select|Do)Stmt$/.test(
-    kindOf(statement),
-  );
+  return /^(?:Rename|AlterObjectSchema|CreateSchema|Select|Do)Stmt$/.test(kindOf(statement));
 }
-
-export const mayReplaceViews = (statement: Node): boolean =>
-  'ViewStmt' in statement
-    ? statement.ViewStmt.replace === true
-    : /^(?:Drop|Rename|AlterObjectSchema|Do)Stmt$/.test(kindOf(statement));
 
 /** The old and the new name. The tree has the name of a function or type among its other strings. */
 function namesIn({ relation, subname, object, newname }: RenameStmt): string[] {

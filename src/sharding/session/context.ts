@@ -6,6 +6,7 @@ import type { Barrier } from '../commit/barrier.ts';
 import type { Message } from './client-stream.ts';
 import type { Database } from '../catalog/database.ts';
 import type { Extent } from '../catalog/extent.ts';
+import type { Revalidation } from '../execute/revalidation.ts';
 import type { Outcome, Signal } from './signals.ts';
 import type { Transaction } from '../commit/transaction.ts';
 
@@ -27,6 +28,7 @@ export interface Context {
   transaction: Transaction;
   barrier: Barrier;
   database: Database;
+  revalidation: Revalidation;
   /** Set within a statement whose steps share a snapshot (one-snapshot.ts). */
   snapshot?: Snapshot;
   /** Set within a statement that is planned in batches: performance.now() at its beginning. */

@@ -5,6 +5,7 @@
  */
 import { bindComplete, noData, parseComplete } from '../../wire/backend.ts';
 import { int16, int32, message } from '../../wire/buffer.ts';
+import { ClientError } from '../../wire/server.ts';
 import type { Message } from './client-stream.ts';
 import type { Context } from './context.ts';
 import { close, describe, SYNC, withFormats, type Description } from './exchange.ts';
@@ -19,8 +20,9 @@ import {
   type Bound,
   type Prepared,
 } from './request.ts';
-import { checkColumns } from './result-type.ts';
-import type { Analysis } from '../plan/analysis.ts';
+import { checkColumns, resultChanged } from './result-type.ts';
+import type { Analysis, Analyst } from '../plan/analysis.ts';
+import { dependsOnChange } from '../plan/dependencies.ts';
 import { readClusterCommand } from '../plan/syntax.ts';
 import { LONG_TEXT } from '../plan/turns.ts';
 import { GTM } from '../nodes.ts';
@@ -47,11 +49,24 @@ export function nextStep(batch: readonly Message[], from: number): readonly Mess
   return next?.type === 'E' && nameAt(next, 0) === portal ? batch.slice(from, at + 1) : [first];
 }
 
+const usesUnnamed = ({ type, payload }: Message): boolean =>
+  type === 'B'
+    ? payload[payload.indexOf(0) + 1] === 0
+    : type === 'D' && payload[0] !== PORTAL && payload[1] === 0;
+
+/** An unnamed statement that has run, and the definitions at that time. */
+interface Unnamed {
+  statement: Prepared;
+  analyst: Analyst;
+}
+
 export class ExtendedProtocol {
   readonly #context: Context;
   readonly #executor: Executor;
   /** The portals that have been bound, but not executed yet. */
   readonly #bound = new Map<string, Bound>();
+  /** It is rarely used again, so the gtm describes it only then. */
+  #unnamed: Unnamed | null = null;
 
   constructor(context: Context, executor: Executor) {
     this.#context = context;
@@ -65,14 +80,37 @@ export class ExtendedProtocol {
    */
   answer(step: readonly Message[]): Promise<Buffer> {
     const first = step[0]!;
+    if (this.#unnamed !== null && usesUnnamed(first))
+      return this.#describeUnnamed(this.#unnamed).then(() => this.answer(step));
     if (step.length === 1) return this.#answerOne(first);
     if (first.type !== 'P') return this.#execute(first, step);
     const statement = readParse(first);
-    // The unnamed statement is rarely used again, and so is not worth a query to the gtm.
     if (statement.name !== '' && this.#kindOf(statement) !== 'cluster')
-      return this.#prepare(statement).then(() => this.#execute(step[1]!, step));
+      return this.#prepare(statement).then(() => {
+        this.#context.write(parseComplete());
+        return this.answer(step.slice(1));
+      });
     this.#executor.prepared.set(statement.name, statement);
-    return this.#execute(step[1]!, step);
+    const end = this.#execute(step[1]!, step);
+    const remember = (): void =>
+      void (this.#unnamed = { statement, analyst: this.#context.analyst() });
+    if (statement.name === '') void end.then(remember, remember);
+    return end;
+  }
+
+  /** @throws UpstreamError if the gtm may now infer other types than the client has seen */
+  async #describeUnnamed({ statement, analyst }: Unnamed): Promise<void> {
+    const { prepared } = this.#executor;
+    if (prepared.get('') === statement) {
+      const description = await this.#describe(statement);
+      await this.#context.database.acceptInvalidations(true);
+      const [before, after] = [analyst.tables, this.#context.analyst().tables];
+      const mayDiffer = before !== after && 'time' in analyst.analyse(statement.text);
+      if (mayDiffer && dependsOnChange(statement.text, analyst, before, after))
+        throw resultChanged();
+      prepared.set('', asDescribed(statement, description));
+    }
+    this.#unnamed = null;
   }
 
   #execute(bind: Message, step: readonly Message[]): Promise<Buffer> {
@@ -82,11 +120,15 @@ export class ExtendedProtocol {
   }
 
   async #prepare(statement: Prepared): Promise<void> {
-    const kind = this.#kindOf(statement);
-    if (kind !== 'transaction' && kind !== 'empty') this.#context.transaction.refuseIfFailed();
+    const { name } = statement;
+    const { prepared } = this.#executor;
+    if (name === '') prepared.delete(name);
+    this.#refuseIfFailed(statement);
     await this.#takeSnapshot(statement);
     const description = await this.#describe(statement);
-    this.#executor.prepared.set(statement.name, asDescribed(statement, description));
+    if (prepared.has(name))
+      throw new ClientError('42P05', `prepared statement "${name}" already exists`);
+    prepared.set(name, asDescribed(statement, description));
   }
 
   async #answerOne(one: Message): Promise<Buffer> {
@@ -97,6 +139,7 @@ export class ExtendedProtocol {
     }
     if (one.type === 'B') {
       const bound = readBind(one, prepared);
+      this.#refuseIfFailed(bound.statement);
       await this.#takeSnapshot(bound.statement);
       this.#bound.set(nameAt(one, 0), bound);
       return bindComplete();
@@ -148,6 +191,11 @@ export class ExtendedProtocol {
     await this.#executor.takeSnapshot(text);
   }
 
+  #refuseIfFailed(statement: Prepared): void {
+    const kind = this.#kindOf(statement);
+    if (kind !== 'transaction' && kind !== 'empty') this.#context.transaction.refuseIfFailed();
+  }
+
   #kindOf({ text }: Prepared): Analysis['kind'] | null {
     return /^\s*(?:insert|select|update|delete)\b/i.test(text) && text.length > LONG_TEXT
       ? null
@@ -161,6 +209,7 @@ export class ExtendedProtocol {
     // prepared BEGIN, and their transactions may hold all connections.
     if (kind === 'transaction' && types.length === 0)
       return { parameters: [], columns: [], message: null };
+    if (statement.columns !== undefined) this.#context.transaction.refuseIfFailed();
     const command = kind === 'cluster' ? readClusterCommand(text) : null;
     const sql = command === null ? text : 'sql' in command ? command.sql : '';
     const { backend: gtm } = await this.#context.transaction.reach(GTM);

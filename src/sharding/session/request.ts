@@ -1,5 +1,4 @@
 /** A client's statement, sent as a simple query or with the extended query protocol. */
-import type { Backend } from '../../router/servers/backend.ts';
 import { bindComplete, noData, parseComplete } from '../../wire/backend.ts';
 import { Fields } from '../../wire/buffer.ts';
 import { query } from '../../wire/frontend.ts';
@@ -18,7 +17,8 @@ import {
 import { checkColumns } from './result-type.ts';
 import { SqlText } from '../plan/sql-text.ts';
 import { LONG_TEXT } from '../plan/turns.ts';
-import type { Due } from './line.ts';
+import { GTM } from '../nodes.ts';
+import type { Due, Line } from './line.ts';
 
 /** Messages for a server, and the answers that they are going to get. */
 export interface Outgoing {
@@ -33,13 +33,13 @@ export interface Request extends Wanted {
   parameters: readonly Parameter[];
   /** The types of the parameters, as far as they have been declared or inferred. */
   types: readonly number[];
-  /** The columns by which the client is going to read the rows, if it gets no description with them. */
+  /** The columns by which the client is going to read the rows. */
   columns?: readonly ResultColumn[] | undefined;
   /**
    * Returns the client's own messages, which execute the statement on a server. It is null if the
    * server's answers to them would not be those that the client expects.
    */
-  messagesFor: ((backend: Backend) => Outgoing | Promise<Outgoing>) | null;
+  messagesFor: ((line: Line) => Outgoing | Promise<Outgoing>) | null;
   /**
    * Returns the messages that the client expects before the rows.
    * @param description RowDescription; null if the statement returns no rows
@@ -98,11 +98,12 @@ export interface Prepared {
   declaresUserTypes: boolean;
   /** The columns of its result, if they are known and can't change. */
   columns?: readonly ResultColumn[];
-  /** The Parse message for a server. */
+  /** The Parse message for the gtm, and that for a datanode if it differs. */
   parse: Buffer;
+  portableParse?: Buffer;
 }
 
-const isUserType = (type: number): boolean => type >= FIRST_USER_OID;
+export const isUserType = (type: number): boolean => type >= FIRST_USER_OID;
 
 /** User-defined types have other OIDs on the datanodes, so these have to infer them. */
 export const builtInTypes = (types: readonly number[]): number[] =>
@@ -119,7 +120,10 @@ export function asDescribed(statement: Prepared, { parameters, columns }: Descri
     ...statement,
     types: parameters,
     ...(columns.length > 0 && !borrowsRows && { columns }),
-    parse: parse(name, text, builtInTypes(parameters)),
+    parse: parse(name, text, parameters),
+    ...(parameters.some(isUserType) && {
+      portableParse: parse(name, text, builtInTypes(parameters)),
+    }),
   };
 }
 
@@ -174,7 +178,7 @@ export function extendedRequest(
   { portal, statement, parameters, formats }: Bound,
   messages: readonly Message[],
 ): Request {
-  const { text, types } = statement;
+  const { text, types, columns } = statement;
   const { payload } = messages[messages.length - 1]!;
   // The client has the gtm's OIDs for user-defined types, and they differ on the datanodes. There, a
   // binary value could be read as a value of another type.
@@ -182,7 +186,6 @@ export function extendedRequest(
     has(messages, 'B') &&
     !statement.declaresUserTypes &&
     parameters.every(({ format }, i) => format === 0 || !isUserType(types[i] ?? 0));
-  const columns = has(messages, 'D') || has(messages, 'P') ? undefined : statement.columns;
   return {
     text,
     types,
@@ -191,7 +194,7 @@ export function extendedRequest(
     parameters,
     formats,
     maxRows: payload.readInt32BE(payload.length - 4),
-    messagesFor: canForward ? (backend) => outgoing(statement, messages, columns, backend) : null,
+    messagesFor: canForward ? (line) => outgoing(statement, messages, line) : null,
     opening: openingOf.bind(null, messages),
   };
 }
@@ -209,35 +212,36 @@ const openingOf = (messages: readonly Message[], description: Buffer | null): Bu
 function outgoing(
   statement: Prepared,
   messages: readonly Message[],
-  columns: Request['columns'],
-  backend: Backend,
+  line: Line,
 ): Outgoing | Promise<Outgoing> {
-  const { name } = statement;
+  const { name, columns } = statement;
+  const { backend, node } = line;
+  const message = (node !== GTM && statement.portableParse) || statement.parse;
   const parses = has(messages, 'P');
   const bytes = encode(...(parses ? messages.slice(1) : messages), SYNC);
   // The coordinator's own queries replace the unnamed statement, so it is always sent again.
-  if (!parses && name !== '' && backend.statements.get(name) === statement.parse)
+  if (!parses && name !== '' && backend.statements.get(name) === message)
     return { bytes, dues: ['sync'] };
   if (columns !== undefined)
-    return prepareOn(backend, statement).then(() => ({ bytes, dues: ['sync'] }));
+    return prepareOn(line, statement, message).then(() => ({ bytes, dues: ['sync'] }));
   const dues: Due[] = [{ name, hidden: !parses }, 'sync'];
-  if (name === '') return { bytes: Buffer.concat([statement.parse, bytes]), dues };
-  backend.statements.set(name, statement.parse);
+  if (name === '') return { bytes: Buffer.concat([message, bytes]), dues };
+  backend.statements.set(name, message);
   return {
-    bytes: Buffer.concat([close('S', name), statement.parse, bytes]),
+    bytes: Buffer.concat([close('S', name), message, bytes]),
     dues: [{ name, hidden: true }, ...dues],
   };
 }
 
 /** Once a server has the statement with the expected columns, it refuses a change of them by itself. */
-async function prepareOn(backend: Backend, statement: Prepared): Promise<void> {
+async function prepareOn(
+  { backend, node }: Line,
+  statement: Prepared,
+  message: Buffer,
+): Promise<void> {
   const { name } = statement;
   backend.statements.set(name, NOTHING);
-  const found = await describeParsed(
-    backend,
-    name,
-    Buffer.concat([close('S', name), statement.parse]),
-  );
-  checkColumns(statement, found.columns, false);
-  backend.statements.set(name, statement.parse);
+  const found = await describeParsed(backend, name, Buffer.concat([close('S', name), message]));
+  checkColumns(statement, found.columns, node === GTM);
+  backend.statements.set(name, message);
 }

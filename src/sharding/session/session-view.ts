@@ -116,6 +116,29 @@ export class SessionView {
     return this.#analyst;
   }
 
+  /** The committed definitions on which those of `analyst` are based. */
+  get committed(): Tables {
+    return this.#uncommitted === null ? this.#database.tables : this.#shared!;
+  }
+
+  /** As in Database, but the client can cancel it. */
+  acceptInvalidations(): Promise<void> | undefined {
+    const { gtm, interrupts } = this.#transaction.connections;
+    const reading = this.#database.acceptInvalidations(gtm !== null);
+    return reading && interrupts.during(reading);
+  }
+
+  /** To be called before a commit. Returns undefined if the transaction has defined nothing. */
+  announceCommit(): Promise<void> | undefined {
+    const defined = this.#defined;
+    // Without scopes, reading definitions can wait for locks, so no statement may depend on it.
+    if (defined === null || !this.#transaction.has(GTM) || !this.#database.hasScopes)
+      return undefined;
+    return this.#transaction
+      .reach(GTM)
+      .then(({ backend }) => this.#database.announce(defined, backend));
+  }
+
   /** Whether refresh() has to be called before the next statement is analysed. */
   get isStale(): boolean {
     const { connections } = this.#transaction;
@@ -286,8 +309,10 @@ export class SessionView {
     return this.#uncommitted !== null && this.#lacking !== null;
   }
 
-  /** Reads what the open transaction has defined. */
+  /** Reads what the open transaction has defined, and what others have committed. */
   async catchUp(): Promise<void> {
+    await this.acceptInvalidations();
+    if (this.#shared !== this.#database.tables) return this.refresh();
     const map = this.#uncommitted?.map;
     await this.#readUncommitted((await this.#transaction.reach(GTM)).backend);
     if (this.#uncommitted?.map !== map) await this.refresh();

@@ -26,6 +26,7 @@ import type { Context } from './context.ts';
 import type { Database } from '../catalog/database.ts';
 import { DEADLOCK, type Waiting } from '../commit/deadlocks.ts';
 import type { Engine, Executor } from '../execute/executor.ts';
+import { Revalidation } from '../execute/revalidation.ts';
 import { ExtendedProtocol, nextStep } from './extended-protocol.ts';
 import type { Interrupts } from './interrupts.ts';
 import { Lost } from './line.ts';
@@ -109,10 +110,7 @@ export class Session implements ClientSession, Waiting {
     const owner: Tenant = {
       meter,
       end: (error) => this.end(error),
-      write: (bytes) => {
-        this.#executor.answer.add(bytes);
-        return this.#client.write(bytes);
-      },
+      write: (bytes) => revalidation.write(bytes),
       notify: (bytes) => this.#notify(bytes),
       copyIn: (backend) => void this.#copyIn(backend),
     };
@@ -143,7 +141,12 @@ export class Session implements ClientSession, Waiting {
     });
     const view = new SessionView(database, transaction, this.#limits);
     this.#view = view;
+    const revalidation = new Revalidation(database, transaction, view, (bytes) => {
+      this.#executor.answer.add(bytes);
+      return this.#client.write(bytes);
+    });
     const context: Context = {
+      revalidation,
       transaction,
       barrier,
       database,
@@ -362,6 +365,7 @@ export class Session implements ClientSession, Waiting {
 
   async #simple(payload: Buffer): Promise<Buffer> {
     const text = payload.toString('utf8', 0, payload.length - 1);
+    this.#executor.prepared.delete('');
     const statements =
       text.length > LONG_TEXT ? await inTurns(findStatements(text)) : statementsIn(text);
     if (statements.length > 1) {
@@ -383,6 +387,8 @@ export class Session implements ClientSession, Waiting {
   async #extended(batch: readonly Message[], isComplete: boolean): Promise<Buffer> {
     let executions = 0;
     for (const { type } of batch) if (type === 'E') executions += 1;
+    // An error in a later message has to undo the statement, too.
+    const lastToFail = batch.findLastIndex(({ type }) => type !== 'C');
     let end = NOTHING;
     for (let at = 0; at < batch.length;) {
       const step = nextStep(batch, at);
@@ -390,7 +396,7 @@ export class Session implements ClientSession, Waiting {
       this.#client.write(end);
       if (this.#client.isBehind) await this.#client.caughtUp();
       this.#beginStatement();
-      if (step.at(-1)!.type === 'E' && (executions > 1 || !isComplete))
+      if (step.at(-1)!.type === 'E' && (executions > 1 || !isComplete || at <= lastToFail))
         await this.#beginImplicitly();
       end = await this.#protocol.answer(step);
     }

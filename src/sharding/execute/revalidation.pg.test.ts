@@ -1,8 +1,16 @@
 /** A statement that waits while DDL gives its names another meaning runs with the new one. */
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { buildRelease, missingRelease } from '../../../test/support/releases.ts';
+import { loadParser } from '../../router/sql/statement.ts';
+import { RawSession } from '../../router/testing/raw-session.ts';
 import { failure } from '../../router/testing/test-router.ts';
 import { suiteVersions } from '../../wal/testing/postgres.ts';
+import { message } from '../../wire/buffer.ts';
+import { copyDone, query } from '../../wire/frontend.ts';
+import { GTM } from '../nodes.ts';
+import { startRelease } from '../testing/releases.ts';
 import { RulesCluster } from '../testing/rules-cluster.ts';
+import { TestShards } from '../testing/test-shards.ts';
 
 const TABLE = `create table t (id int, k int, v text) distribute by hash (id);
   insert into t select i, i + 100 from generate_series(1, 9) i`;
@@ -110,15 +118,91 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     await run('drop schema live, past cascade');
   });
 
-  it('a transaction block has to begin again', async () => {
-    await run(TABLE);
+  const SWAP = CHANGES['a swap by renames'];
+  const [ONE, TWO] = ['(20, 21)', '(20, 21), (22, 23)'];
+  it.each([
+    ['as its first statement', 'begin', SWAP, ONE, undefined],
+    ['on the gtm', 'begin; insert into log values (1)', SWAP, TWO, undefined],
+    [
+      'and keeps its route',
+      'begin; insert into log values (1)',
+      'alter table t add x int',
+      ONE,
+      undefined,
+    ],
+    ['and loses its route', 'begin; insert into log values (1)', SWAP, ONE, '40001'],
+    [
+      'and needs the gtm',
+      'begin; insert into log values (1)',
+      "alter table t alter v set default nextval('s')",
+      ONE,
+      '40001',
+    ],
+  ])('a transaction block waits %s', async (_, begin, change, rows, code) => {
+    await run(`${TABLE}; create table log (id int); create sequence s`);
     const other = await elsewhere();
-    await run('begin', other);
-    await run(`begin; ${CHANGES['a swap by renames']}`);
-    const answer = failure(run('insert into t values (20, 21)', other));
+    await run(begin, other);
+    await run(`begin; ${change}`);
+    const answer = failure(run(`insert into t values ${rows}`, other));
     await untilWaiting(1);
     await run('commit');
-    expect(await answer).toBe('40001');
+    expect(await answer).toBe(code);
+    await run('commit', other);
+    expect(await run('select id from t where k = 21')).toEqual(code ? [] : ['20']);
+  });
+
+  it.each([
+    [
+      'the gtm',
+      'select 1 as id',
+      'select count(*) from pg_catalog.pgxc_group right join v on true',
+    ],
+    ['one datanode', 'select id from n', 'select count(*) from gate, v'],
+    ['all datanodes', 'select id from t where id < 3 limit 2', 'select count(*) from gate, v'],
+  ])('a view that is replaced behind a query for %s', async (where, view, sql) => {
+    await run(`${TABLE}; ${copied('replication')}; create view v as ${view};
+      create table gate (id int) distribute by replication; insert into gate values (1)`);
+    const other = await elsewhere();
+    const nodes = where === 'the gtm' ? [GTM] : ['dn1', 'dn2', 'dn3'];
+    const holders = await Promise.all(
+      nodes.map((node) => cluster.shards.servers.get(node)!.connect()),
+    );
+    for (const one of holders)
+      await one.query(`begin; lock ${nodes[0] === GTM ? 'pgxc_group' : 'gate'}`);
+    const count = run(sql, other);
+    await untilWaiting(1);
+    await run('create or replace view v as select id from t');
+    for (const one of holders) await one.end();
+    expect(await count).toEqual(['9']);
+  });
+
+  it('a coordinator that connects during the commit', async () => {
+    await run(`${TABLE}; create sequence s start 100`);
+    const holder = await cluster.shards.servers.get(GTM)!.connect();
+    await holder.query('begin; lock pgxc_transaction in exclusive mode');
+    const changed = run("alter table t alter k set default nextval('s')");
+    await untilWaiting(1);
+    const late = await cluster.session({
+      port: await cluster.shards.addCoordinator({ isEventual: true }),
+    });
+    const inserted = run('insert into t (id) values (20)', late);
+    await untilWaiting(2);
+    await Promise.all([holder.end(), changed, inserted]);
+    expect(await run("select count(*), nextval('s') from t where id = 20")).toEqual(['1|101']);
+  });
+
+  it('COPY with a new default', async () => {
+    await run(`${TABLE}; create sequence s start 100`);
+    const other = await RawSession.open(cluster.shards.port, { password: 'secret' });
+    onTestFinished(() => other.end());
+    await run("begin; alter table t alter v set default nextval('s')");
+    other.send(query('copy t (id) from stdin'));
+    await untilWaiting(1);
+    await run('commit');
+    await other.read(1, 'G');
+    other.send(message('d', Buffer.from('20\n21\n22\n23\n')), copyDone());
+    expect(await other.read()).toBe('COPY_4 [I]');
+    expect(await run('select count(distinct v) from t')).toEqual(['4']);
   });
 
   it('a replaced view', async () => {
@@ -143,6 +227,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     );
     await run('alter table c.own rename n to x; alter table c.own rename m to y');
     await run('alter schema c rename to d');
+    await run("create sequence s; alter table fresh alter id set default nextval('s')");
     expect(await cluster.onDatanodes("select count(*) from pgxc_guards('{fresh,d.own}')")).toEqual([
       '0',
       '0',
@@ -150,3 +235,39 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     ]);
   });
 });
+
+const EARLIER = 'b3f195a2';
+const missing = missingRelease(EARLIER);
+
+it.skipIf(missing)(
+  `coordinators of two releases follow each other's DDL${missing ? ` (${missing})` : ''}`,
+  async () => {
+    await loadParser();
+    const [earlier, current] = [
+      await startRelease(await buildRelease(EARLIER), 18),
+      new TestShards(),
+    ];
+    onTestFinished(async () => {
+      current.servers.clear();
+      await current.stop();
+      await earlier.stop();
+    });
+    for (const [node, server] of earlier.servers) current.servers.set(node, server);
+    current.port = await current.addCoordinator({});
+    const clients = [await earlier.connect(), await current.connect()];
+    const waiting = (): Promise<string[]> =>
+      Promise.all(
+        [...earlier.servers.values()].map((one) =>
+          one.value('select count(*) from pg_locks where not granted'),
+        ),
+      );
+    for (const [migrator, writer] of [clients, clients.toReversed()]) {
+      await migrator!.query(`drop table if exists t, old; ${TABLE}`);
+      await migrator!.query(`begin; ${CHANGES['a swap by renames']}`);
+      const inserted = writer!.query('insert into t values (28, 29)');
+      await expect.poll(waiting).toContain('1');
+      await Promise.all([migrator!.query('commit'), inserted]);
+      expect((await writer!.query('select id from t where k = 29')).rows).toEqual([{ id: 28 }]);
+    }
+  },
+);
