@@ -168,12 +168,6 @@ export async function findViolation(gtm: Backend, scope: Scope = null): Promise<
   return { error, kind: kind!, culprit: culprit!, model };
 }
 
-/** @throws ClientError if a distributed table has a definition that it cannot have */
-export async function verify(gtm: Backend, scope: Scope): Promise<void> {
-  const violation = await findViolation(gtm, scope);
-  if (violation !== null) throw violation.error;
-}
-
 export const isAutomatic = async (gtm: Backend, oid: string): Promise<boolean> =>
   (await placedAs(gtm, oid))?.isAutomatic === true;
 
@@ -183,13 +177,14 @@ export interface Remedy {
   to: Placement;
 }
 
-async function rootOf(gtm: Backend, oid: string): Promise<Placed | null> {
+export async function rootOf(gtm: Backend, oid: string): Promise<Placed | null> {
   const one = await placedAs(gtm, oid);
   return one?.parent == null ? one : rootOf(gtm, one.parent);
 }
 
 /**
- * A replicated table can reference only replicated tables, so those are replicated first.
+ * A replicated table can reference only replicated tables, so those are replicated first. Tables that
+ * need each other move together (execute/redistribute.ts).
  * @returns null if the user has chosen the distribution that would have to change
  */
 export async function replicationStep(
@@ -198,10 +193,14 @@ export async function replicationStep(
   datanodes: readonly string[],
 ): Promise<Remedy | null> {
   const replicate = async (table: Placed | null, seen: string[]): Promise<Remedy | null> => {
-    if (table?.isAutomatic !== true || seen.includes(table.oid)) return null;
+    if (table?.isAutomatic !== true) return null;
     for (const referenced of table.referenced) {
       const other = await rootOf(gtm, referenced);
-      if (other !== null && other.oid !== table.oid && other.method !== 'replication')
+      if (
+        other !== null &&
+        ![...seen, table.oid].includes(other.oid) &&
+        other.method !== 'replication'
+      )
         return replicate(other, [...seen, table.oid]);
     }
     return { table, to: { method: 'replication', column: null, nodes: datanodes } };

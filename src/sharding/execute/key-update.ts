@@ -2,7 +2,7 @@
  * Replicates a small table whose distribution column a statement updates, if the coordinator has chosen
  * that column. Migration tools keep their version in such a table.
  */
-import { isAutomatic, replicationStep } from '../catalog/placement.ts';
+import { isAutomatic, replicationStep, type Remedy } from '../catalog/placement.ts';
 import { lookUp, type Relation } from '../catalog/tables.ts';
 import { GTM, onAll } from '../nodes.ts';
 import { KeyUpdate } from '../plan/key-update.ts';
@@ -31,16 +31,19 @@ export async function replicateForUpdate(refusal: KeyUpdate, context: Context): 
     'The coordinator has chosen this column. Choose another distribution with ALTER TABLE … DISTRIBUTE BY.',
   );
   if (transaction.isolated) throw withAdvice;
+  const approve = async ({ table: { oid } }: Remedy): Promise<void> => {
+    const moving = context.analyst().tables.withOid(oid);
+    if (moving === undefined || (await bytesOf(moving, context)) > MOST_BYTES) throw withAdvice;
+  };
   await transaction.within(async () => {
     const { backend: gtm } = await transaction.on(GTM);
     for (;;) {
       await context.readDefinitions();
       const step = await replicationStep(gtm, table.oid, database.datanodes);
-      const moving = context.analyst().tables.withOid(step?.table.oid ?? '');
-      if (step?.table.isOwned !== true || moving === undefined) throw withAdvice;
+      if (step?.table.isOwned !== true) throw withAdvice;
       if (step.table.method === 'replication') return;
-      if ((await bytesOf(moving, context)) > MOST_BYTES) throw withAdvice;
-      await moveAutomatically(step, context);
+      await approve(step);
+      await moveAutomatically(step, context, approve);
       tellOfMove(step, refusal, context);
     }
   }, 'begin isolation level read committed');

@@ -104,3 +104,41 @@ test('statements blocked by a redistribution are routed again, and older snapsho
   });
   expect(await run(isolated, 'rollback', 'select n from m where id = 1')).toEqual([1]);
 });
+
+test.each([
+  ['a unique index', 'create unique index on post (title)'],
+  [
+    'a foreign key',
+    'create table remark (id int primary key, post int references post on update cascade)',
+  ],
+  ['a request for the parent', 'alter table post distribute by replication'],
+  ['a request for the child', 'alter table link distribute by replication'],
+  ['an update of the key', 'update post set id = id + 0 where id = 2'],
+])('tables that ON UPDATE CASCADE ties together are replicated after %s', async (_, change) => {
+  await run(
+    owner,
+    'drop table if exists post, tag, link, vote, remark',
+    'create table post (id int primary key, title text); create table tag (id int primary key)',
+    `create table link (post int references post on update cascade, tag int references tag on update cascade, primary key (post, tag));
+    create table vote (post int, tag int, foreign key (post, tag) references link on update cascade)`,
+    'insert into post select i, i from generate_series(1, 9) i',
+    'insert into tag values (1)',
+    'insert into link select id, 1 from post',
+    'insert into vote table link',
+  );
+  expect(await counts('vote')).not.toContain(9);
+  await run(owner, change, 'update post set id = 10 where id = 1');
+  for (const table of ['post', 'link', 'vote']) expect(await counts(table)).toEqual([9, 9, 9]);
+  expect(await counts('vote where post = 10')).toEqual([1, 1, 1]);
+});
+
+test('a table with DISTRIBUTE BY is not taken along', async () => {
+  await run(
+    owner,
+    'create table head (id int primary key, title text)',
+    'create table tail (id int references head on update cascade) distribute by hash (id)',
+  );
+  await expect(run(owner, 'create unique index on head (title)')).rejects.toMatchObject({
+    code: '0A000',
+  });
+});

@@ -9,7 +9,14 @@ import { AGENT_ROLE } from '../../wire/own-settings.ts';
 import { ClientError } from '../../wire/server.ts';
 import type { Context } from '../session/context.ts';
 import { MAP_SETTING, REPAIR_SETTING } from '../catalog/datanode.sql.ts';
-import { chooseMethod, nodesOfGroup, record, verify, type Remedy } from '../catalog/placement.ts';
+import {
+  chooseMethod,
+  findViolation,
+  nodesOfGroup,
+  record,
+  rootOf,
+  type Remedy,
+} from '../catalog/placement.ts';
 import { familyOf, type Distribution } from '../catalog/distribution.ts';
 import { CHANGED_DEFINITIONS, oidArray } from '../catalog/extent.ts';
 import { rowSteps, tablesToMove, type MovingTable } from '../plan/move-plan.ts';
@@ -21,6 +28,8 @@ import { GTM, onAll } from '../nodes.ts';
 
 type Command = Extract<ClusterCommand, { kind: 'alter-table' }>;
 type Moves = Map<MovingTable, Distribution>;
+/** Throws if a further table must not move. */
+type Approve = (remedy: Remedy) => Promise<void>;
 
 const EQ = 'operator(pg_catalog.=)';
 /** With these settings, no row is hidden, and each value is read as it was written. */
@@ -30,18 +39,24 @@ set local datestyle = iso; set local intervalstyle = postgres; set local xmlopti
 /** The triggers on datanodes that belong to a distribution, as in pgxc_suspend(). */
 const OWN_TRIGGERS = '{pgxc_change,pgxc_cascade,pgxc_copy,pgxc_key}';
 
-/** Gives a table another distribution, which the coordinator may change again. */
-export function moveAutomatically({ table, to }: Remedy, context: Context): Promise<void> {
+function commandFor({ table, to }: Remedy): Command {
   const clause = { ...to, nodes: [...to.nodes], group: null };
-  const command: Command = { kind: 'alter-table', table: table.name, clause, add: [], remove: [] };
-  return redistribute(command, context, table.oid);
+  return { kind: 'alter-table', table: table.name, clause, add: [], remove: [] };
 }
 
-/** @param automatic the OID of the table, if the coordinator has chosen its new distribution */
+/** Gives a table another distribution, which the coordinator may change again. */
+export const moveAutomatically = (
+  remedy: Remedy,
+  context: Context,
+  approve?: Approve,
+): Promise<void> => redistribute(commandFor(remedy), context, true, approve);
+
+/** @param isAutomatic whether the coordinator has chosen the new distribution */
 export async function redistribute(
   command: Command,
   context: Context,
-  automatic?: string,
+  isAutomatic = false,
+  approve?: Approve,
 ): Promise<void> {
   const { transaction, database } = context;
   const isImplicit = transaction.status === 'I';
@@ -53,12 +68,9 @@ export async function redistribute(
       'the distribution of a table can be changed only at the isolation level READ COMMITTED',
     );
   await context.holdDatanodes();
-  const { backend: gtm } = await transaction.on(GTM, true);
-  const { moves, neighbors } = await lockMoves(command, gtm, context);
+  const { moves, neighbors } = await recordMoves(command, isAutomatic, context, approve);
   const oids = [...moves.keys()].map(({ oid }) => oid);
   const scope = database.hasScopes ? oids : null;
-  for (const [{ oid }, next] of moves) await record(gtm, oid, next, oid === automatic || null);
-  await verify(gtm, scope);
   const nodes = [
     ...new Set([...moves].flatMap(([table, next]) => [...table.distribution.nodes, ...next.nodes])),
   ];
@@ -72,8 +84,46 @@ export async function redistribute(
       hasScopes: database.hasScopes,
     });
   await addTriggers(context, scope);
+  await context.definitionsChanged({ ...CHANGED_DEFINITIONS, scope }, isImplicit);
   if (isImplicit) await transaction.commit();
-  await context.definitionsChanged({ ...CHANGED_DEFINITIONS, scope });
+}
+
+/**
+ * Stores the new distributions on the gtm. A table that becomes replicated takes along those that the
+ * coordinator has placed, if it references them, or if ON UPDATE CASCADE would change their keys.
+ * @throws ClientError if a definition does not allow the distributions
+ */
+async function recordMoves(
+  command: Command,
+  isAutomatic: boolean,
+  context: Context,
+  approve?: Approve,
+): ReturnType<typeof lockMoves> {
+  const { transaction, database } = context;
+  const { backend: gtm } = await transaction.on(GTM, true);
+  const moves = new Map<string, [MovingTable, Distribution]>();
+  const neighbors: string[] = [];
+  for (let next = command; ;) {
+    const step = await lockMoves(next, gtm, context);
+    neighbors.push(...step.neighbors);
+    for (const [i, [table, to]] of [...step.moves].entries()) {
+      moves.set(table.oid, [moves.get(table.oid)?.[0] ?? table, to]);
+      await record(gtm, table.oid, to, (i === 0 && (isAutomatic || next !== command)) || null);
+    }
+    const found = await findViolation(gtm, database.hasScopes ? [...moves.keys()] : null);
+    if (found === null) return { moves: new Map(moves.values()), neighbors };
+    const follows =
+      command.clause.method === 'replication' && /^(?:action|foreign key)$/.test(found.kind);
+    const table = follows ? await rootOf(gtm, found.culprit) : null;
+    if (!table?.isAutomatic || !table.isOwned || table.method === 'replication') throw found.error;
+    const remedy: Remedy = {
+      table,
+      to: { method: 'replication', column: null, nodes: database.datanodes },
+    };
+    await approve?.(remedy);
+    tellOfMove(remedy, found.error, context);
+    next = commandFor(remedy);
+  }
 }
 
 /** @param neighbors the OIDs of the tables that foreign keys tie to these */
