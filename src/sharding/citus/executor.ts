@@ -22,6 +22,8 @@ import { correctionOf, runCorrected } from './inserts.ts';
 import { Gate, type GateOptions } from './gate.ts';
 import { Snapshots } from './snapshot.ts';
 import { SqlText } from '../plan/sql-text.ts';
+import { checkSystemColumns, SYSTEM_COLUMN_NAME } from '../plan/system-columns.ts';
+import { parseStatement } from '../plan/tree.ts';
 import { refuseRandomCopies, refuseWrongAnswers, refuseWrongDefinitions } from './wrong-answers.ts';
 import { hasLostNode, outcomeUnknown, translate } from './errors.ts';
 import { hasSettingsToPassOn, liftLimits, passOnSettings } from './settings.ts';
@@ -159,6 +161,8 @@ class CitusExecutor extends Executor {
       );
     if (kind !== 'planned') return;
     refuseWrongAnswers(text, this.view.analyst);
+    if (SYSTEM_COLUMN_NAME.test(text))
+      checkSystemColumns(text, parseStatement(text), this.view.analyst);
     if (!accepted.has(statement) && /\b(?:from|table)\b|^\s*merge/i.test(text))
       refuseRandomCopies(text, this.view.analyst);
     accepted.add(statement);

@@ -77,12 +77,24 @@ describeEngines(suiteVersions(18).slice(0, 1), (engine, version) => {
     }
   });
 
+  it('refuses to change rows by their places', async () => {
+    await beginWithEmptySchema();
+    await cluster.query('create table t (id int) distribute by hash (id)');
+    expect((await answer(cluster, "delete from t where ctid = '(0,1)'", false)).code).toBe(REFUSED);
+  });
+
   it(
     `answers ${STATEMENTS} random statements like one server (seed ${SEED})`,
     { timeout: STATEMENTS * 400 },
     async () => {
       const random = new RandomSql(generator(SEED));
-      const counts = { statements: 0, refused: 0, failedOnBoth: 0 };
+      const counts = {
+        statements: 0,
+        refused: 0,
+        withSystemColumns: 0,
+        refusedForThem: 0,
+        failedOnBoth: 0,
+      };
       const wrong: unknown[] = [];
       let schema: string[] = [];
       for (; counts.statements < STATEMENTS && wrong.length < 5; counts.statements += 1) {
@@ -93,11 +105,14 @@ describeEngines(suiteVersions(18).slice(0, 1), (engine, version) => {
             for (const client of [cluster, plain])
               expect(await answer(client, sql, false), sql).toEqual({ found: expect.anything() });
         }
-        const { sql, ordered } = random.next();
+        const { sql, ordered, hasSystemColumns } = random.next();
+        // With Citus, they are those of a shard, as its reference says.
+        if (hasSystemColumns && isCitus) continue;
+        if (hasSystemColumns) counts.withSystemColumns += 1;
         const got = await answer(cluster, sql, ordered);
         // Skip a refused statement on the single server too, so that both keep the same data.
         if (got.code === REFUSED) {
-          counts.refused += 1;
+          counts[hasSystemColumns ? 'refusedForThem' : 'refused'] += 1;
           continue;
         }
         const expected = await answer(plain, sql, ordered);
@@ -107,6 +122,7 @@ describeEngines(suiteVersions(18).slice(0, 1), (engine, version) => {
       }
       console.log(counts);
       expect(wrong).toEqual([]);
+      if (!isCitus) expect(counts.refusedForThem).toBeLessThan(counts.withSystemColumns * 0.9);
       expect(counts.refused).toBeLessThan(STATEMENTS * (isCitus ? 0.5 : 0.01));
     },
   );

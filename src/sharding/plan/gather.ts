@@ -14,7 +14,7 @@ import { withoutSchemas } from './names.ts';
 import { dependentColumns } from './grouping.ts';
 import { NeededRows, type Link } from './needed-rows.ts';
 import { SqlText, type Replacement } from './sql-text.ts';
-import { SYSTEM_COLUMNS } from './system-columns.ts';
+import { checkSystemColumns, SYSTEM_COLUMNS } from './system-columns.ts';
 import { fullName, type Column, type Relation, type Tables } from '../catalog/tables.ts';
 import { lastName, nameOf, parseStatement, walk } from './tree.ts';
 
@@ -50,7 +50,10 @@ export function gather(
     const copied = new Map(
       [...relations].filter(([node, one]) => needsOwner(one) || !isThere(view ? {} : node, one)),
     );
-    if (copied.size > 0) checkCopies(tree, copied);
+    if (copied.size > 0) {
+      checkCopies(tree, copied);
+      checkSystemColumns(text, tree, scope, true);
+    }
     const needs = fieldCallsIn(tree, scope.tables).length > 0 ? null : needsOf(tree, relations);
     const columnsOf = ({ columns }: Relation): Column[] =>
       columns.filter(({ name }) => needs?.has(name) !== false);

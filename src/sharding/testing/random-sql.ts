@@ -82,6 +82,7 @@ export class RandomSql extends Dice {
             `create table ${name}${i} partition of ${name} for values with (modulus 2, remainder ${i})`,
         ),
         `create view ${name}_view as select ${this.one(['', '', 'distinct'])} * from ${name} where ${key} <> 3`,
+        `create view ${name}_places as select *, ctid as place, tableoid as source from ${name}`,
       ];
     });
   }
@@ -106,9 +107,11 @@ export class RandomSql extends Dice {
     ];
   }
 
-  /** @returns the statement, and whether it determines the order of its rows */
-  next(): { sql: string; ordered: boolean } {
+  /** @returns the statement, whether it determines the order of its rows, and whether it has system columns */
+  next(): { sql: string; ordered: boolean; hasSystemColumns?: true } {
     const kind = this.below(100);
+    if (kind < 8) return { sql: this.#systemColumns(), ordered: false, hasSystemColumns: true };
+    if (kind < 16) return { sql: this.#groupingSets(), ordered: false };
     if (kind < 68) return this.#select();
     if (kind < 72)
       return {
@@ -116,6 +119,60 @@ export class RandomSql extends Dice {
         ordered: false,
       };
     return { sql: this.#change(), ordered: false };
+  }
+
+  /** On one server, the result does not depend on the values, because a table and a place identify a row. */
+  #systemColumns(): string {
+    const table = this.one(ALL);
+    const { name, key } = table;
+    const [from, place, source] = this.one([
+      [name, 'ctid', 'tableoid'],
+      [name, 'ctid', 'tableoid'],
+      [`${name}_places`, 'place', 'source'],
+      [`(select *, place::text as p, source as s from ${name}_places)`, 'p', 's'],
+    ]);
+    const row = (alias: string): string => `${alias}.${source}::regclass::text, ${alias}.${place}`;
+    const where = `where ${this.#condition([{ alias: 'a', table }], 0)}`;
+    const rest = `from ${from} a ${where}`;
+    const keyed = this.one(['', `, a.${key}`]);
+    const raw = `a.${source}, a.${place}`;
+    const identity = this.one([row('a'), raw]) + keyed;
+    return this.one([
+      `select count(*) ${rest} group by ${identity}`,
+      `select count(*) ${rest} group by rollup ((${identity}))`,
+      `select count(distinct (${identity})) ${rest}`,
+      `select distinct on (${identity}) a.${key} ${rest}`,
+      `select count(*) over (partition by ${identity}) ${rest}`,
+      `select count(*) from (select ${identity} ${rest} union select ${identity} ${rest}) u`,
+      `with q as (select distinct ${identity} ${rest}) select count(*) from q`,
+      `select count(distinct a.${source}), count(a.${place}) ${rest}`,
+      `select a.${source}::regclass::text, count(*) ${rest} group by ${this.one(['1', `a.${source}`])}${keyed}`,
+      `select a.${source}::regclass, a.${place} is null ${rest} ${this.one(['', `order by a.${key}`])}`,
+      `select count(*) ${rest} and a.${source} = '${name}'::regclass`,
+      `select count(*) from ${from} a join ${from} b on (${raw}) = (b.${source}, b.${place}) ${keyed && `and a.${key} = b.${key}`} ${where}`,
+      `select count(*) ${rest} and (${row('a')}) in (select ${row('b')} from ${from} b where b.${key} < 9)`,
+      `with q as (update ${name} a set ${key} = ${key} ${where} returning tableoid, ctid) select count(distinct q) from q`,
+    ]);
+  }
+
+  #groupingSets(): string {
+    const { from, sources } = this.#from();
+    const [a, b] = [this.#value(sources), this.#value(sources)];
+    const key = `a.${sources[0]!.table.key}`;
+    const sets = this.one([
+      `rollup (${a}, ${b})`,
+      `cube (${a}, ${b})`,
+      `grouping sets ((${a}), (${b}), ())`,
+      `${a}, rollup (${b})`,
+    ]);
+    const [first, group] = this.one([
+      ['1', sets],
+      [key, `${key}, ${sets}`],
+      [key, `rollup (${key}), ${sets}`],
+    ]);
+    const where = this.chance(50) ? ` where ${this.#condition(sources, 1)}` : '';
+    const having = this.chance(25) ? ` having grouping(${b}) = ${this.below(2)}` : '';
+    return `select ${first}, ${a}, ${b}, grouping(${a}, ${b}), ${this.#aggregate(sources)} from ${from}${where} group by ${group}${having}`;
   }
 
   #plain(): string {

@@ -322,6 +322,29 @@ export const REWRITTEN: Record<string, string> = {
     delete from t a using t b where a.id = b.id and a.ctid < b.ctid
     select id from t where ctid between '(0,0)' and '(4294967295,0)' and ctid is not null
     update t set k = k where tableoid = 't'::regclass and tableoid::regclass::text = 't'
+    select count(distinct ctid) from t -- 0A000
+    select count(*) from t group by xmin -- 0A000
+    select distinct ctid::text as place from t -- 0A000
+    select tableoid::regclass, count(*) from t group by tableoid -- 0A000
+    select max(tableoid)::regclass from t -- 0A000
+    delete from t where ctid::text like '%,1)' -- 0A000
+    with x as (update t set k = k returning ctid as place) select count(distinct place) from x -- 0A000
+    select tableoid::regclass::text, count(ctid) from t group by 1
+    select id, count(*) from t group by id, ctid
+    create view placed as select id, ctid as place, tableoid as source from t
+    create view firsts as select id from t where ctid = '(0,1)'
+    select id from placed where place = '(0,1)' -- 0A000
+    select count(*) from placed a join placed b on a.place = b.place -- 0A000
+    select count(*) from placed a join placed b using (place) -- 0A000
+    select count(distinct p) from (table placed) s (i, p) -- 0A000
+    select source::regclass, rank() over (order by id) from placed -- 0A000
+    table firsts -- 0A000
+    select count(*) from (select distinct * from placed) s
+    select count(*) from placed group by rollup ((id, place))
+    select count(*) from placed group by rollup (place, id) -- 0A000
+    select count(*) from placed a join placed b using (id, place)
+    select id, source::regclass from placed where place is not null order by id
+    select id from placed where id = 1 and place <> '(9,9)'
     create view box as select id, k as xmin from t
     select t.id from box join t on t.id = box.id where xmin > 1
     insert into t values (1), (20) on conflict (id) do update set v = 'f' where t.xmin <> '5' returning id, xmax = 0`,
