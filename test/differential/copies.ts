@@ -1,5 +1,6 @@
 /**
- * One generated session, which runs three times in step: directly, through `rw` and through `split`.
+ * One generated session, which runs three times in step: directly, through `rw` and through `split`,
+ * or through two coordinators.
  * Answers, reported parameters and written rows must be equal, except for what the router's guide
  * lists under "Differences from a direct connection". Each such exception is marked here.
  */
@@ -17,7 +18,7 @@ import {
   type Rule,
   type Turn,
 } from './requests.ts';
-import { ENDPOINTS, type Stage } from './stage.ts';
+import type { Stage } from './stage.ts';
 
 export class Difference extends Error {
   readonly rule: Rule;
@@ -27,6 +28,12 @@ export class Difference extends Error {
     this.rule = rule;
   }
 }
+
+/** Exception: a coordinator may send an error or notice at another message of the same statement. */
+export const withoutPrelude = (answer: string): string =>
+  answer
+    .replaceAll(/(?<!\S)((?:(?:[12n]|T:\S*) )+)((?:notice:\w+ )+)/g, '$2$1')
+    .replaceAll(/(?<!\S)(?:(?:[12n]|[tT]:\S*) )+(?=\d\w{4})/g, '');
 
 const ANSWER_MS = 30_000;
 const NEEDS_PRIMARY = '25006';
@@ -51,6 +58,7 @@ export class Copies {
   #sessions: RawSession[] = [];
   #setsInTransaction = false;
   #isReadOnly = false;
+  #hasParsed = false;
   #hasSameRows = true;
   /** This is reported last, because it would hide all other differences. */
   #sawStandby = false;
@@ -59,7 +67,7 @@ export class Copies {
     this.#stage = stage;
     this.#number = number;
     this.turns = random(Math.min(1 + calm, 6)) === 0 ? 4 + random(10) : 1 + random(2);
-    this.#encoding = random(30 * calm) === 0 ? 'LATIN1' : 'UTF8';
+    this.#encoding = random(30 * calm) === 0 && stage.engine === null ? 'LATIN1' : 'UTF8';
     this.first =
       random(30 * calm) === 0 ? pick(random, [simple, extended])(pick(random, FIRST)) : null;
     this.mayTie = random(7 * Math.ceil(calm / 4)) === 0;
@@ -72,12 +80,12 @@ export class Copies {
 
   async logIn(password?: string): Promise<void> {
     const results = await Promise.allSettled(
-      ENDPOINTS.map((endpoint) =>
+      this.#stage.endpoints.map((endpoint) =>
         this.#stage.logIn(endpoint, this.#encoding, password, this.first !== null),
       ),
     );
     this.#sessions = results.flatMap((one) => (one.status === 'fulfilled' ? one.value : []));
-    this.isOver = this.#sessions.length < ENDPOINTS.length;
+    this.isOver = this.#sessions.length < results.length;
     this.note(`session ${this.#number} logs in with ${this.#encoding}`);
     this.#compare(
       'login',
@@ -119,10 +127,28 @@ export class Copies {
       [this.isOver, this.#hasSameRows] = [true, false];
       return;
     }
+    this.#hasParsed ||= statements.some((one) => one.rule === 'prepared statement');
+    if (this.#stage.engine !== null && this.#mayPart(turn, direct, split)) {
+      [this.isOver, this.#hasSameRows] = [true, false];
+      return;
+    }
     const named = rule ?? statements.find((one) => one.rule !== undefined)?.rule;
     this.#compare(named ?? (rw === direct ? 'split' : 'state'), answers);
     this.#compareParameters('state');
-    if (this.status === 'I') this.#setsInTransaction = this.#isReadOnly = false;
+    if (this.status === 'I') this.#setsInTransaction = this.#isReadOnly = this.#hasParsed = false;
+  }
+
+  /** The exceptions after which a coordinator's session is no longer compared. */
+  #mayPart({ statements }: Turn, direct: string, sharded: string): boolean {
+    // AND CHAIN after an error keeps the transaction's modes, which PostgreSQL forgets.
+    if (statements.some(({ text }) => text.endsWith('and chain')) && direct.includes('ROLLBACK'))
+      return true;
+    const [expected, got] = [direct.split(' '), sharded.split(' ')];
+    const at = expected.findIndex((word, i) => word !== got[i]);
+    // Parse alone does not fix the isolation level.
+    if (expected[at] === '25001') return this.#hasParsed && sharded.includes('START_TRANSACTION');
+    // A changed result type is found before an invalid parameter.
+    return expected[at] === '22P03' && got[at] === '0A000';
   }
 
   /** Waits until the router has read the session's state, which it does behind the last answer. */
@@ -201,9 +227,12 @@ export class Copies {
     this.note(`< ${answers[0]}`);
     // PostgreSQL describes the parameters even if the rest of the description fails.
     // Exception: a library warns of a setting with its prefix that another session has left.
-    return answers.map((answer) =>
-      answer.replaceAll('notice:42602 ', '').replaceAll(/t:\S* (?=\d\w{4})/g, ''),
-    );
+    // Exception: a coordinator does not warn of SET LOCAL at the beginning of a pipeline.
+    return (
+      this.#stage.engine === null
+        ? answers
+        : answers.map((one) => withoutPrelude(one.replaceAll('notice:25P01 SET', 'SET')))
+    ).map((answer) => answer.replaceAll('notice:42602 ', '').replaceAll(/t:\S* (?=\d\w{4})/g, ''));
   }
 
   #who(copy: number): number {
@@ -211,9 +240,14 @@ export class Copies {
   }
 
   #compareParameters(rule: Rule): void {
+    const { engine } = this.#stage;
+    // Exception: a coordinator reports the values that a rollback restores when the transaction ends.
+    if (engine !== null && this.status !== 'I') return;
     const lists = this.#sessions.map(({ parameters }) =>
       [...parameters]
         .filter(([name]) => name !== 'application_name' && name !== 'in_hot_standby')
+        // Citus has PostgreSQL report it.
+        .filter(([name]) => engine !== 'citus' || name !== 'search_path')
         .map((one) => one.join('='))
         .sort(),
     );
@@ -232,7 +266,7 @@ export class Copies {
 
   #differs(rule: Rule, answers: string[]): never {
     this.#hasSameRows = false;
-    const names = ENDPOINTS.slice(-answers.length);
+    const names = this.#stage.endpoints.slice(-answers.length);
     throw new Difference(rule, [...this.#story, ...answers.map((one, i) => `${names[i]}: ${one}`)]);
   }
 
@@ -240,12 +274,13 @@ export class Copies {
   async logOut(): Promise<void> {
     const sessions = this.#sessions.splice(0);
     await Promise.all(sessions.map((session) => this.#stage.logOut(session, this.#leaves)));
-    const rowsOf = (table: string, column: string): string =>
-      `array(select ${column} from ${table} where who = copy order by 1)::text`;
-    const copies = `${this.#who(0)}, ${this.#who(2)}`;
-    const rows = await this.#stage
-      .rows(`with gone as (delete from shape where who between ${copies.replace(',', ' and')})
-      select ${rowsOf('log', 'n')}, ${rowsOf('shape', 'a')} from generate_series(${copies}) copy`);
+    const rows: unknown[][] = [];
+    for (const [copy, endpoint] of this.#stage.endpoints.entries()) {
+      const own = `where who = ${this.#who(copy)}`;
+      const sql = `select array(select n from log ${own} order by 1)::text, array(select a from shape ${own} order by 1)::text`;
+      rows.push(...(await this.#stage.rows(sql, endpoint)));
+      await this.#stage.rows(`delete from shape ${own}`, endpoint);
+    }
     this.note('the committed rows');
     if (!this.#hasSameRows) return;
     const hasSameLog = rows.every(([log]) => log === rows[0]![0]);

@@ -1,9 +1,11 @@
 /**
  * npm run differential -- [--sessions N] [--seed S] [--jobs N] [--calm N] [--postgres 15|18] [--release COMMIT]
+ *   [--engine postgres|citus]
  *
- * Runs generated sessions directly and through a router, and reports where they differ.
+ * Runs generated sessions directly and through a router or two coordinators, and reports where they differ.
  */
 import { parseArgs } from 'node:util';
+import { requireCitus } from '../../src/sharding/testing/find-citus.ts';
 import { cleanUpAll } from '../support/cleanup.ts';
 import { TestCluster } from '../support/cluster.ts';
 import { buildRelease, install } from '../support/releases.ts';
@@ -18,6 +20,8 @@ const { values } = parseArgs({
     jobs: { type: 'string', default: '1' },
     calm: { type: 'string', default: '1' },
     postgres: { type: 'string', default: '18' },
+    /** Tests a sharded cluster with this engine. */
+    engine: { type: 'string' },
     /** Tests the router of an earlier commit. */
     release: { type: 'string' },
   },
@@ -28,12 +32,18 @@ const PRINTED = 3;
 const counts = new Map<string, number>();
 const [sessions, jobs] = [Number(values.sessions), Number(values.jobs)];
 if (!Number.isInteger(jobs) || jobs < 1) throw new Error('--jobs needs a positive whole number');
+const { engine } = values;
+if (engine !== undefined && engine !== 'postgres' && engine !== 'citus')
+  throw new Error('--engine needs postgres or citus');
+const version = engine === 'citus' ? (await requireCitus()).major : Number(values.postgres);
 let ended = 0;
 let began = 0;
 
 /** Returns the number of transactions on the replica. */
 async function runJob(cluster: TestCluster, job: number): Promise<number> {
-  const stage = await Stage.open(cluster, Number(values.postgres));
+  const stage = await (engine === 'postgres' || engine === 'citus'
+    ? Stage.openSharded(cluster, version, engine)
+    : Stage.open(cluster, version));
   const seed = Number(values.seed) + job;
   began ||= process.uptime();
   await runSessions(stage, {
@@ -49,7 +59,7 @@ async function runJob(cluster: TestCluster, job: number): Promise<number> {
         console.error(`${ended} sessions, ${(process.uptime() - began).toFixed()} s`);
     },
   });
-  const replica = await stage.transactionsOnReplica();
+  const replica = engine ? 0 : await stage.transactionsOnReplica();
   await stage.close();
   await cluster.destroy();
   return replica;
@@ -65,7 +75,7 @@ try {
   const replica = (await Promise.all(clusters.map(runJob))).reduce((sum, one) => sum + one);
   const found = [...counts].map(([rule, count]) => `${count} (${rule})`).join(', ') || 'none';
   console.log(
-    `${sessions} sessions, ${replica} transactions on the replica; differences: ${found}`,
+    `${sessions} sessions${engine ? '' : `, ${replica} transactions on the replica`}; differences: ${found}`,
   );
 } finally {
   await cleanUpAll();

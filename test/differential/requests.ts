@@ -17,7 +17,13 @@ export const pick = <T>(random: Random, choices: readonly T[]): T =>
   choices[random(choices.length)]!;
 
 /** What a difference in the answer to a statement would show. */
-export type Rule = 'lost transaction' | 'prepared statement' | 'login' | 'state' | 'split';
+export type Rule =
+  | 'lost transaction'
+  | 'prepared statement'
+  | 'login'
+  | 'state'
+  | 'split'
+  | 'migration';
 
 /** `WHO` in a text stands for the rows of a copy, and `KEY` for a lock of its endpoint. */
 export interface Statement {
@@ -70,6 +76,9 @@ export const SCHEMA = `
   create function scratch() returns void language plpgsql as
     'begin create temp table w as select 1; drop table w; end';
   grant all on log, shape, switch, lowered, jobs, claims to public`;
+
+/** What a sharded cluster refuses or does differently, as its reference says. */
+export const NOT_SHARDED = /\b(?:die|add|add_twice|put|run|quoted|scratch)\(|plpgsql\.mine/;
 
 const all = (texts: string[], more: Omit<Statement, 'text'> = {}): Statement[] =>
   texts.map((text) => ({ text, ...more }));
@@ -196,7 +205,7 @@ const PREPARED = all(
   ],
   { rule: 'prepared statement' },
 );
-const BINARY_250 = Buffer.from('00000000000000fa', 'hex');
+export const BINARY_250 = Buffer.from('00000000000000fa', 'hex');
 
 type Piece = (fill: (text: string) => Buffer) => Buffer[];
 const parsed = (name: string, text: Buffer): Buffer =>

@@ -2,7 +2,16 @@
 import { quickPassword } from '../../src/router/testing/test-server.ts';
 import { seeded } from '../../src/system/testing/random.ts';
 import { Copies, Difference } from './copies.ts';
-import { drawTurn, pick, SHOW_STATE, simple, type Random } from './requests.ts';
+import { migrate } from './migrations.ts';
+import {
+  drawTurn,
+  NOT_SHARDED,
+  pick,
+  SHOW_STATE,
+  simple,
+  type Random,
+  type Turn,
+} from './requests.ts';
 import type { Stage } from './stage.ts';
 
 export interface RunOptions {
@@ -38,6 +47,7 @@ const LASTING_CHANGES = [
 export async function runSessions(stage: Stage, options: RunOptions): Promise<void> {
   const random = seeded(options.seed);
   const { calm } = options;
+  const isSharded = stage.engine !== null;
   const open: Copies[] = [];
   let begun = 0;
   const next = (): Copies => new Copies(stage, (begun += 1), random, calm);
@@ -60,19 +70,19 @@ export async function runSessions(stage: Stage, options: RunOptions): Promise<vo
     const chance = random(1_000);
     if (copies.turns <= 0) return end(copies);
     if (chance < 100) return stage.crowd(1 + random(5));
-    const turn = (): Promise<void> =>
-      copies.take(
-        copies.first ?? drawTurn(random, copies.mayTie, copies.status !== 'I', calm),
-        random,
-      );
+    const draw = (first: Turn | null = null): Turn => {
+      const one = first ?? drawTurn(random, copies.mayTie, copies.status !== 'I', calm);
+      return isSharded && one.statements.some(({ text }) => NOT_SHARDED.test(text)) ? draw() : one;
+    };
+    const turn = (): Promise<void> => copies.take(draw(copies.first), random);
     if (random(calm) !== 0) return turn();
-    if (chance < 120) return loseServers(stage, open, random);
+    if (chance < 120) return isSharded ? migrate(stage, random) : loseServers(stage, open, random);
     if (chance < 150 && open.every(({ status }) => status === 'I')) {
       const sql = `alter table shape alter a type ${pick(random, ['bigint', 'float8', 'int'])} using 1`;
       for (const one of open) one.note(sql);
       return stage.change(sql);
     }
-    if (chance >= 990 && open.length === 2) {
+    if (chance >= 990 && !isSharded && open.length === 2) {
       await end(copies);
       open.push(next());
       return changeLogins(stage, open, random);

@@ -31,6 +31,7 @@ export const QUICK = [
   'test/access-rules',
   'src/members/branch/operator',
   'src/sharding/sharding',
+  'test/sharded-differential',
   'src/sharding/execute/rewritten',
   'src/router/router',
   'src/router/full-server',
