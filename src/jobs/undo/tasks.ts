@@ -104,10 +104,12 @@ export const performTask: typeof perform = async (control, ...rest) => {
   try {
     return await perform({ ...control, progress }, ...rest);
   } catch (cause) {
-    const { code, message, hint } = toReport(cause);
+    const { code, message, hint, reason, subject } = toReport(cause);
     if (code !== 'outcome-unknown') control.signal.throwIfAborted();
     throw new PgorbitError(code, printable(message), {
       hint: hint?.split('\n').map(printable).join('\n'),
+      reason,
+      subject: subject && printable(subject),
       cause,
     });
   }
