@@ -29,8 +29,11 @@ export interface Upstream extends Omit<ConnectOptions, 'timeoutMs' | 'memory'> {
 }
 
 const CONNECT_MS = 5_000;
-/** The connection is closed if the upstream is silent for this time, like wal_receiver_timeout. */
-const SILENCE_MS = 60_000;
+/**
+ * The connection is closed if the upstream is silent for this time, like a replica's. After a longer
+ * cut, TCP would take about as long again to notice that the link is back.
+ */
+const SILENCE_MS = 15_000;
 
 /**
  * After a lost connection, the first attempts to reconnect follow each other quickly, because a new
