@@ -188,6 +188,14 @@ function declareTests(
     expect(await failure(one.query(read))).toBeUndefined();
   });
 
+  it('reports a setting that a rollback restores in the middle of a request', async () => {
+    const session = await RawSession.open(proxy.ports[0]!);
+    onTestFinished(() => session.end());
+    await session.ask(q("set time zone 'UTC'"), q("begin; set time zone 'Asia/Tokyo'"));
+    await session.ask(q('rollback; select 1'));
+    expect(session.parameters.get('TimeZone')).toBe('UTC');
+  });
+
   const LONG = 'n'.repeat(63);
   const S: Turn = [0, parse('s', READ), SYNC];
   const USE: Turn = [0, call('s'), SYNC];

@@ -100,6 +100,8 @@ export class Session implements ClientSession, Waiting {
   #notifiedBytes = 0;
   /** Whether the request has read COPY data. If so, a Sync before the data does not count. */
   #hasCopied = false;
+  /** Whether a transaction that has changed settings has ended in the middle of a request. */
+  #owesParameters = false;
   #names = 0;
 
   constructor(options: SessionOptions) {
@@ -347,7 +349,9 @@ export class Session implements ClientSession, Waiting {
       batch = [];
       bytes = 0;
       this.#releaseDatanodes();
-      if (endsRequest && this.#view.hasPendingChanges) end = await this.#afterChanges(end);
+      const isOwed = this.#owesParameters && this.#transaction.status === 'I';
+      if (endsRequest && (isOwed || this.#view.hasPendingChanges))
+        end = await this.#afterChanges(end);
       if (this.#notifiedBytes > 0) end = Buffer.concat([end].concat(this.#notifications.splice(0)));
       this.#notifiedBytes = 0;
       client.flush(end, endsRequest ? READY[this.#transaction.status] : NOTHING);
@@ -405,7 +409,10 @@ export class Session implements ClientSession, Waiting {
 
   /** PostgreSQL executes all statements of one request in one transaction. */
   async #beginImplicitly(): Promise<void> {
-    if (this.#view.hasPendingChanges) await this.#view.refresh();
+    if (this.#view.hasPendingChanges) {
+      this.#owesParameters = true;
+      await this.#view.refresh();
+    }
     if (this.#transaction.status === 'I') this.#transaction.begin('begin');
   }
 
@@ -441,6 +448,7 @@ export class Session implements ClientSession, Waiting {
     try {
       await this.#view.refresh();
       const { parameters } = (await this.#transaction.reach(GTM)).backend;
+      this.#owesParameters = false;
       return Buffer.concat([answer, ...[...parameters].map((one) => parameterStatus(...one))]);
     } catch {
       // The outcome of the statement stands. The next statement tries again and reports the error.
