@@ -79,10 +79,12 @@ export class DiskWatch {
   }
 
   async look(): Promise<void> {
-    const space = await this.#member().storage.space();
-    const { diskSpace } = this.#member().environment.machine;
+    const { storage, environment } = this.#member();
+    const space = await storage.space();
     this.#walSpace =
-      this.walFolder === null ? null : await diskSpace(this.walFolder).catch(() => null);
+      this.walFolder === null
+        ? null
+        : await environment.machine.diskSpace(this.walFolder).catch(() => null);
     const wasFull = this.#space?.full ?? false;
     // A server that tries to create a WAL segment takes its space for a moment.
     const full = [space, this.#walSpace].some(
