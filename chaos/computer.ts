@@ -1,7 +1,7 @@
 /** What a host runs on: a machine of the lab, or a place in its network on this computer. */
 import { mkdir, rm } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
-import { BIN } from '../test/support/built.ts';
+import { join } from 'node:path';
+import { LAB_BIN } from '../test/support/releases.ts';
 import { cleanUpWith } from '../test/support/cleanup.ts';
 import { clearLeftovers } from '../test/support/leftovers.ts';
 import { mustRun, type Running } from '../test/support/program.ts';
@@ -32,7 +32,7 @@ export async function onThisComputer(folder: string, place: Place): Promise<Comp
   await mkdir(home);
   await mustRun('mount', ['-t', 'tmpfs', '-o', 'size=3g,mode=755', 'pgorbit-chaos', home]);
   const env = {
-    PATH: `${dirname(BIN)}:${process.env['PATH']}`,
+    PATH: `${LAB_BIN}:${process.env['PATH']}`,
     LANG: 'C.UTF-8',
     TERM: 'dumb',
     CI: '1',

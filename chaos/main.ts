@@ -9,6 +9,7 @@ import { volumeFacts } from '../src/volume/facts.ts';
 import { whyNoNetworkVolumes } from '../src/volume/testing/network.ts';
 import { ensureBuilt, ROOT } from '../test/support/built.ts';
 import { cleanUpAll } from '../test/support/cleanup.ts';
+import { buildRelease } from '../test/support/releases.ts';
 import { whyNoEngine } from '../test/support/scenes.ts';
 import { sweepStale } from '../test/support/stale.ts';
 import { makeTestVolume } from '../test/support/volume.ts';
@@ -62,6 +63,7 @@ async function main(): Promise<number> {
     return 0;
   }
   await ensureBuilt();
+  if (process.env['RELEASE']) await buildRelease(process.env['RELEASE']);
   await sweepStale();
   const played: Played[] = [];
   const waiting = [...options.series];

@@ -17,7 +17,8 @@ import {
   sendSignal,
   type ProcessId,
 } from '../../src/system/proc.ts';
-import { BIN, ROOT } from '../../test/support/built.ts';
+import { ROOT } from '../../test/support/built.ts';
+import { LAB_BIN } from '../../test/support/releases.ts';
 import {
   runProgram,
   startProgram,
@@ -32,7 +33,7 @@ import type { Place } from './network.ts';
 export const DISK = '/srv';
 
 const ENVIRONMENT = {
-  PATH: `${dirname(BIN)}:${dirname(process.execPath)}:${process.env['PATH']}`,
+  PATH: `${LAB_BIN}:${dirname(process.execPath)}:${process.env['PATH']}`,
   LANG: 'C.UTF-8',
   HOME: DISK,
   PGORBIT_HOME: join(DISK, 'pgorbit'),

@@ -9,6 +9,12 @@ import { mustRun } from './program.ts';
 
 const CACHE = join(ROOT, '.cache', 'releases');
 
+/** The folder with the `pgorbit` that the machines of a lab run. `RELEASE=COMMIT` needs buildRelease(). */
+export const LAB_BIN = join(
+  process.env['RELEASE'] ? join(CACHE, process.env['RELEASE']) : ROOT,
+  'bin',
+);
+
 /** Why a test of this release is skipped; null if the release can be built. */
 export const missingRelease = (commit: string): string | null =>
   spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: ROOT }).status === 0
