@@ -46,7 +46,7 @@ export const bench: Bench = {
     }
     if (steps.includes('compact')) {
       const row = await compact(context);
-      rows.push({ way: 'compact', ...row });
+      rows.push({ round: 1, way: 'compact', ...row });
       Object.assign(ratios, {
         copies_before: row['before'],
         peak_copies: row['peak'],

@@ -137,6 +137,39 @@ export const SECTIONS: Record<string, Section> = {
       },
     ],
   },
+  'sharing-compact': {
+    command: 'sharing --scales 100 --steps compact',
+    rounds: 1,
+    faults: ['clientErrors'],
+    tables: [
+      {
+        cells: {
+          'mean by `df`': of('meanCopiesByDf'),
+          'most by `df`': of('peakCopiesByDf'),
+          'WAL, MB': megabytes('walBytes'),
+          reclones: of('reclones'),
+          'writes per second': of('writeTps'),
+        },
+      },
+    ],
+  },
+  compaction: {
+    command: 'volume --steps compact --scales 400',
+    rounds: 1,
+    faults: ['failed'],
+    tables: [
+      {
+        cells: {
+          'copies before': of('before'),
+          most: of('peak'),
+          after: of('after'),
+          time: of('total'),
+          'writes per second': of('tps'),
+          'WAL, MB': megabytes('walBytes'),
+        },
+      },
+    ],
+  },
   backup: { command: 'backup --steps pgbench --scales 100', tables: [BACKUP] },
   merge: {
     command: 'merge --sizes 1',
@@ -150,6 +183,22 @@ export const SECTIONS: Record<string, Section> = {
           ratio: over(of('merge'), of('insert')),
           'memory, MB': megabytes('peakBytes'),
           "server's memory, MB": megabytes('serverBytes'),
+        },
+      },
+    ],
+  },
+  'undo-beside': {
+    command: 'undo --steps plain,bundled',
+    tables: [
+      {
+        by: { backup: 'load' },
+        cells: {
+          ...beside('total', 'way', 'beside', 'alone'),
+          'disk alone, MB': times(1024 ** -2, of('diskBytes', { way: 'alone' })),
+          'disk, ratio': over(
+            of('diskBytes', { way: 'beside' }),
+            of('diskBytes', { way: 'alone' }),
+          ),
         },
       },
     ],
