@@ -40,7 +40,17 @@ it('lets others pass a message that fails for an unknown cause, and gives it up 
 it('also lets them pass several such messages', () => {
   const result = deliver('abcde', (id) => (id < 'd' ? failed('unknown') : null));
   expect(result).toMatchObject({ accepted: 'de', left: 0 });
-  expect(result.attempts).toContain('e@7');
+  expect(result.attempts).toContain('e@1');
+});
+
+it('sends a new message at once, while a refused one waits for its next attempt', () => {
+  const queue = new DeliveryQueue('json');
+  const [refused, fresh] = ['a', 'b'].map((id): Notification => ({ id, time: '', alerts: [] }));
+  for (const second of [0, 1, 3, 7, 15])
+    queue.note(refused!, [refused!], failed('unknown'), second * 1000);
+  const other = { ...fresh!, id: 'c' };
+  queue.note(other, [refused!, other], failed('unknown'), 15_000);
+  expect(queue.next([refused!, other, fresh!])).toEqual({ notification: fresh, at: 15_000 });
 });
 
 it.each(['receiver', 'unknown'] as const)(

@@ -20,7 +20,7 @@ interface Refused {
 
 export class DeliveryQueue {
   readonly #pauseMs: number;
-  /** By the IDs of the messages. */
+  /** By the IDs of the messages that have been tried. */
   readonly #refused = new Map<string, Refused>();
   /** No message is sent before this time. */
   #quietUntil = -Infinity;
@@ -28,7 +28,7 @@ export class DeliveryQueue {
   #retryAt = -Infinity;
   #retryMs = RETRY_MS.first;
   #lastAt = -Infinity;
-  /** Whether the oldest message has just been refused, or passed, so that a later one has its turn. */
+  /** Whether the oldest message has just been refused, or passed, so that a later one may be repeated. */
   #mayPass = false;
 
   constructor(format: NotifyFormat) {
@@ -44,9 +44,11 @@ export class DeliveryQueue {
       if (!waiting.some((one) => one.id === id)) this.#refused.delete(id);
     const [oldest, ...later] = waiting as [Notification, ...Notification[]];
     const countOf = ({ id }: Notification): number => this.#refused.get(id)?.count ?? 0;
-    const [other] = later.sort((a, b) => countOf(a) - countOf(b));
+    const untried = later.find(({ id }) => !this.#refused.has(id));
+    const other =
+      untried ?? (this.#mayPass ? later.sort((a, b) => countOf(a) - countOf(b))[0] : undefined);
     const at = Math.max(this.#quietUntil, this.#lastAt + this.#pauseMs);
-    return other !== undefined && this.#mayPass && countOf(oldest) >= REFUSALS_BEFORE_PASSING
+    return other !== undefined && countOf(oldest) >= REFUSALS_BEFORE_PASSING
       ? { notification: other, at }
       : { notification: oldest, at: Math.max(at, this.#retryAt) };
   }
