@@ -64,7 +64,7 @@ export interface SessionOptions {
 
 const CONNECT_MS = 5_000;
 /** The connection is closed when the server has been silent for this long. */
-const SILENCE_MS = 60_000;
+const SILENCE_MS = 15_000;
 /** How often the current segment is flushed, which also advances the slot. */
 const FLUSH_MS = 1_000;
 
