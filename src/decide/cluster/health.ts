@@ -52,7 +52,10 @@ export function missing(
     const archive = onlyFollows(status) ? null : group.archive;
     if (group.state === 'healthy' && archive !== null && archive.state !== 'streaming')
       return [`the archiver of group ${wanted.name} is ${archive.state}`];
-    return groupReasons(group).every((one) => isTolerated(one, despiteProblems))
+    const isWanted = ({ parameters }: Reason): boolean =>
+      parameters['problem'] === 'read-only' &&
+      /^(?:on|[ty1])/i.test(wanted.settings['default_transaction_read_only'] ?? '');
+    return groupReasons(group).every((one) => isWanted(one) || isTolerated(one, despiteProblems))
       ? []
       : [`group ${wanted.name} is ${group.state}${group.reason === '' ? '' : `: ${group.reason}`}`];
   });

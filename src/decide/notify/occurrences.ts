@@ -5,7 +5,7 @@ import type { Alert } from '../../model/notify.ts';
 
 const CAUSES: Partial<Record<Cause, string>> = {
   down: 'has crashed',
-  silent: 'was lost with its host',
+  silent: 'was lost with its host or its agent',
   hang: 'has hung',
   'cut-off': 'was cut off from the other voters',
   storage: 'has lost its storage',

@@ -82,6 +82,10 @@ export function wraparoundProblems(ages: Ages | null, holder: XminHolder | null)
   const what = `the wraparound of its ${worst.ids} IDs`;
   const database = `database ${printable(worst.of)}`;
   const blamed = holder !== null && holder.age >= BLAMED_AGE ? holder : null;
+  const freeze =
+    worst.of === 'template0'
+      ? 'wait for autovacuum, since nobody else can connect to template0'
+      : 'run `vacuumdb --all` as a superuser';
   return [
     {
       code: WRAPAROUND,
@@ -91,7 +95,7 @@ export function wraparoundProblems(ages: Ages | null, holder: XminHolder | null)
           ? `PostgreSQL refuses writes, because ${database} has reached ${what}`
           : `${database} is nearing ${what}, at which PostgreSQL refuses writes`) +
         (blamed === null ? '' : `; ${describeHolder(blamed)} holds the oldest xmin`),
-      hint: `${blamed === null ? '' : `${RELEASE[blamed.kind]}, and then `}run \`vacuumdb --all\` as a superuser`,
+      hint: `${blamed === null ? '' : `${RELEASE[blamed.kind]}, and then `}${freeze}`,
       ...(hasStopped && { stops: 'writes' }),
     },
   ];
