@@ -1,10 +1,10 @@
 /** Primaries that run, but on which no client can write, and hosts whose agents fail. */
 import { execFileSync } from 'node:child_process';
-import { appendFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { ageData } from '../src/members/postgres/testing/age.ts';
-import { childrenOf } from '../src/system/proc.ts';
+import { childrenOf, identify } from '../src/system/proc.ts';
 import { askMember } from './support/ask.ts';
 import { statusAt } from './support/checks.ts';
 import { TestCluster } from './support/cluster.ts';
@@ -44,6 +44,22 @@ const [PASSING, NO_WRITES] = [
 const told = async () => (await cluster.events()).map(({ message }) => message).join('\n');
 const refusal = (problem: string) => ({ code: 'writes-refused', parameters: { problem } });
 const firstReason = async () => (await cluster.group()).reasons![0];
+const reasons = async () => (await cluster.status()).reasons;
+const lackOf = (programs: string) =>
+  expect.objectContaining({ code: 'descriptors-used-up', parameters: { programs } });
+
+/** Lets the process open nothing more. Returns what ends that. */
+function useUpDescriptors(pid: number): () => void {
+  // As the process's own user, because root in a container may not do this for another.
+  const [uid, gid] = readFileSync(`/proc/${pid}/status`, 'utf8')
+    .match(/(?<=^[UG]id:\t)\d+/gm)!
+    .map(Number);
+  const limit = (...args: string[]) =>
+    execFileSync('prlimit', [`--pid=${pid}`, ...args], { uid, gid, encoding: 'utf8' }).trim();
+  const before = limit('--nofile', '--output=SOFT', '--noheadings');
+  limit('--nofile=3:');
+  return () => void limit(`--nofile=${before}:`);
+}
 
 describe('a quorum group', () => {
   let disk: string;
@@ -89,7 +105,7 @@ describe('a quorum group', () => {
 
   test('is down while new sessions can only read, and keeps its primary', async () => {
     const checks = await checksOf('n1');
-    await cluster.cli('set', 'default_transaction_read_only=on', '--timeout', '10s');
+    await cluster.must('set', 'default_transaction_read_only=on');
     await expect.poll(firstReason).toMatchObject(refusal('read-only'));
     await expect.poll(checks).toEqual(NO_WRITES);
     await cluster.must('set', 'default_transaction_read_only=off');
@@ -116,30 +132,40 @@ describe('a quorum group', () => {
   });
 
   test('names the programs that are out of descriptors', async () => {
-    const { agents, groups } = await cluster.status();
-    const agent = agents.find(({ host }) => host === 'h3')!.pid!;
+    const { groups } = await cluster.status();
     const router = childrenOf(groups[0]!.routers[0]!.pid!)[0] ?? groups[0]!.routers[0]!.pid!;
-    for (const [pid, programs] of [
-      [router, 'a router'],
-      [agent, 'the agent'],
-    ] as const) {
-      // As the process's own user, because root in a container may not do this for another.
-      const [uid, gid] = readFileSync(`/proc/${pid}/status`, 'utf8')
-        .match(/(?<=^[UG]id:\t)\d+/gm)!
-        .map(Number);
-      const limit = (...args: string[]) =>
-        execFileSync('prlimit', [`--pid=${pid}`, ...args], { uid, gid, encoding: 'utf8' }).trim();
-      const before = limit('--nofile', '--output=SOFT', '--noheadings');
-      limit(`--nofile=${readdirSync(`/proc/${pid}/fd`).length}:`);
-      await expect
-        .poll(async () => (await cluster.status()).reasons)
-        .toContainEqual(
-          expect.objectContaining({ code: 'descriptors-used-up', parameters: { programs } }),
-        );
-      limit(`--nofile=${before}:`);
-      await expect.poll(async () => (await cluster.status()).reasons).toEqual([]);
-    }
+    const restore = useUpDescriptors(router);
+    await expect.poll(reasons).toContainEqual(lackOf('a router'));
+    restore();
+    await expect.poll(reasons).toEqual([]);
     await cluster.waitHealthy();
+  });
+
+  test('keeps the servers of agents that are out of descriptors, but moves the lead', async () => {
+    const leader = async () =>
+      (await cluster.status()).agents.find(({ state }) => state === 'leader');
+    const { primary, term } = await cluster.group();
+    const { length } = await cluster.events();
+    // An agent that has adopted its server looks for it in /proc.
+    const host = primary!.replace('n', 'h');
+    await cluster.killAgent(host);
+    await expect.poll(async () => (await leader())?.host ?? host).not.toBe(host);
+    await cluster.must('up');
+    const { agents } = await cluster.status();
+    const restore = useUpDescriptors(agents.find((one) => one.host === host)!.pid!);
+    await expect.poll(reasons).toContainEqual(lackOf('the agent'));
+    expect((await cluster.group()).routers).toMatchObject([{ error: null }]);
+    restore();
+    await expect.poll(reasons).toEqual([]);
+
+    // It can't store the next term, and so is replaced by a new process.
+    const { pid } = (await leader())!;
+    useUpDescriptors(pid!);
+    await expect.poll(() => identify(pid!)).toBeNull();
+    await cluster.must('up');
+    expect(await cluster.group()).toMatchObject({ primary, term });
+    const kinds = (await cluster.events()).slice(length).map(({ kind }) => kind);
+    expect(kinds).not.toContain('server-crashed');
   });
 
   test('tells an agent that hangs from one that has ended', async () => {

@@ -1,6 +1,5 @@
 /** Whether a process makes progress, according to the kernel. Nothing here accesses a disk. */
-import { readFileSync } from './paths/fs.ts';
-import { childrenOf } from './proc.ts';
+import { childrenOf, readOfProcess } from './proc.ts';
 
 export interface Activity {
   /**
@@ -21,13 +20,13 @@ const STATES: Record<string, Activity['state']> = {
   t: 'stopped',
 };
 
-/** Null if the process has exited. */
+/** Null if the process has exited. One that can't be examined seems to make progress. */
 export function activityOf(pid: number): Activity | null {
   let text: string;
   try {
-    text = readFileSync(`/proc/${pid}/status`, 'utf8');
+    text = readOfProcess(pid, 'status') ?? '';
   } catch {
-    return null;
+    return { state: 'running', runs: NaN };
   }
   const state = STATES[/^State:\s+(\S)/m.exec(text)?.[1] ?? ''];
   const switches = /^voluntary_ctxt_switches:\s+(\d+)\nnonvoluntary_ctxt_switches:\s+(\d+)/m.exec(

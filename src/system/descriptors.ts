@@ -1,5 +1,5 @@
 /** Tells whether a process is out of file descriptors. */
-import { errnoOf } from './errors.ts';
+import { isOutOfDescriptors } from './errors.ts';
 import { readdir, readFile, stat } from './paths/fs.ts';
 
 /** Clients come and go, so a process at its limit is mostly seen a little below it. */
@@ -18,6 +18,6 @@ export async function lacksDescriptors(pid: number): Promise<boolean> {
     const used = (await stat(folder)).size || (await readdir(folder)).length;
     return used >= limit * USED_UP;
   } catch (error) {
-    return pid === process.pid && ['EMFILE', 'ENFILE'].includes(errnoOf(error) ?? '');
+    return pid === process.pid && isOutOfDescriptors(error);
   }
 }

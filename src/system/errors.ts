@@ -151,6 +151,11 @@ export function errnoOf(error: unknown): string | undefined {
   return typeof code === 'string' ? code : undefined;
 }
 
+/** Whether this process could open no further file or socket, which says nothing about that file. */
+export const isOutOfDescriptors = (error: unknown): boolean =>
+  /^E[MN]FILE$/.test(errnoOf(error) ?? '') ||
+  (error instanceof Error && isOutOfDescriptors(error.cause));
+
 /** Whether `error` is a PgorbitError with one of these codes. */
 export const hasCode = (error: unknown, ...codes: ErrorCode[]): error is PgorbitError =>
   error instanceof PgorbitError && codes.includes(error.code);

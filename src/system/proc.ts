@@ -4,6 +4,7 @@
  * proc_pid_stat(5)). These synchronous reads are fast, because they never access a disk.
  */
 import { basename } from 'node:path';
+import { isOutOfDescriptors } from './errors.ts';
 import { readdirSync, readFileSync, readlinkSync, statSync } from './paths/fs.ts';
 
 export interface ProcessId {
@@ -33,16 +34,25 @@ export function bootId(): string {
 export const pidNamespace = (): string => readlinkSync('/proc/self/ns/pid');
 
 /**
+ * Null if the process is gone or hidden.
+ * @throws if it exists, but this process is out of file descriptors
+ */
+export function readOfProcess(pid: number, file: string): string | null {
+  try {
+    return readFileSync(`/proc/${pid}/${file}`, 'utf8');
+  } catch (error) {
+    if (isOutOfDescriptors(error) && folderKey(`/proc/${pid}`) !== null) throw error;
+    return null;
+  }
+}
+
+/**
  * Parses /proc/pid/stat. The fields come after the program's name, which may contain spaces and
  * parentheses.
  */
 function statOf(pid: number): Stat | null {
-  let text: string;
-  try {
-    text = readFileSync(`/proc/${pid}/stat`, 'utf8');
-  } catch {
-    return null;
-  }
+  const text = readOfProcess(pid, 'stat');
+  if (text === null) return null;
   const fields = text.slice(text.lastIndexOf(')') + 2).split(' ');
   const [state, parent, , session] = fields;
   const startTime = fields[19];
@@ -66,11 +76,15 @@ export function identify(pid: number): ProcessId | null {
   return lives(stat) ? { pid, startTime: stat.startTime, bootId: bootId() } : null;
 }
 
-/** Whether exactly this process is still running. A zombie is not. */
+/** Whether exactly this process is still running. A zombie is not. In doubt, it is. */
 export function isAlive(id: ProcessId): boolean {
   if (id.bootId !== bootId()) return false;
-  const stat = statOf(id.pid);
-  return lives(stat) && stat.startTime === id.startTime;
+  try {
+    const stat = statOf(id.pid);
+    return lives(stat) && stat.startTime === id.startTime;
+  } catch {
+    return true;
+  }
 }
 
 export function allPids(): number[] {
@@ -80,13 +94,8 @@ export function allPids(): number[] {
 }
 
 /** The program and the arguments of a process; none if it has exited. */
-export function commandOf(pid: number): string[] {
-  try {
-    return readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0').slice(0, -1);
-  } catch {
-    return [];
-  }
-}
+export const commandOf = (pid: number): string[] =>
+  readOfProcess(pid, 'cmdline')?.split('\0').slice(0, -1) ?? [];
 
 /** The running direct children of a process. */
 export function childrenOf(pid: number): number[] {

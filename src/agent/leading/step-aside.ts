@@ -1,4 +1,4 @@
-/** Takes the leadership away from a host whose disk hangs, where no decision could be stored. */
+/** Takes the leadership away from a host that can't do the work, as when its disk hangs. */
 import type { Needs } from '../needs.ts';
 
 /** Passes the leadership on if this agent is on that host, and the other voters are a majority. */

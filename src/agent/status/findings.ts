@@ -19,9 +19,11 @@ export class Findings {
   /** For the agent's report. */
   notices: Reason[] = [];
 
-  async countDescriptors({ config, members, services }: FindingsNeeds): Promise<void> {
+  /** @returns whether the agent itself lacks them */
+  async countDescriptors({ config, members, services }: FindingsNeeds): Promise<boolean> {
     const programs = new Set<string>();
-    if (await lacksDescriptors(process.pid)) programs.add('the agent');
+    const isShort = await lacksDescriptors(process.pid);
+    if (isShort) programs.add('the agent');
     for (const { member, pid } of members.reports())
       if (pid !== null && (await lacksDescriptors(pid))) programs.add(member);
     for (const { pid } of reportsOf(services).routers ?? [])
@@ -31,5 +33,6 @@ export class Findings {
       programs.size === 0
         ? []
         : [reason('descriptors-used-up', config.host, { programs: [...programs].join(', ') })];
+    return isShort;
   }
 }

@@ -7,6 +7,7 @@ import type { EventDraft } from '../../system/event.ts';
 import type { Lifecycle } from '../../system/lifecycle.ts';
 import { PEER_CHECK_MS } from '../../system/tcp.ts';
 import type { Chores } from '../leading/chores.ts';
+import { stepAside } from '../leading/step-aside.ts';
 import type { Needs } from '../needs.ts';
 import type { Findings, FindingsNeeds } from './findings.ts';
 
@@ -48,7 +49,10 @@ export function watchHosts(
   const events = new HostEvents(agent);
   agent.chores.every(EVERY_MS, 'recording unreachable hosts', () => events.record());
   life.every(EVERY_MS, 'looking for the majority', () => events.look());
-  life.every(DESCRIPTORS_MS, 'counting descriptors', () => agent.findings.countDescriptors(agent));
+  life.every(DESCRIPTORS_MS, 'counting descriptors', async () => {
+    // Such an agent could neither send an alert nor reach a host anew.
+    if (await agent.findings.countDescriptors(agent)) stepAside(agent, agent.config.host);
+  });
   life.every(PEER_CHECK_MS, 'looking for lost clients', () =>
     agent.members.disconnectLostClients(),
   );

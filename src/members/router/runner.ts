@@ -9,7 +9,7 @@ import type { RouterReport } from '../../model/report.ts';
 import { AGENT_APPLICATION, CHECK_APPLICATION, type RouterConfig } from '../../router/index.ts';
 import type { Companion } from '../../system/companion.ts';
 import { exists } from '../../system/durable.ts';
-import { toReport, type ErrorReport } from '../../system/errors.ts';
+import { isOutOfDescriptors, toReport, type ErrorReport } from '../../system/errors.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { removeTree } from '../../system/files.ts';
 import { agentDir } from '../../system/home.ts';
@@ -204,7 +204,7 @@ export class RouterRunner {
       // Not earlier: a router that keeps logins waiting would look healthy during each attempt.
       this.#error = null;
     } catch (error) {
-      this.#error = toReport(error);
+      if (!isOutOfDescriptors(error)) this.#error = toReport(error);
     }
   }
 
