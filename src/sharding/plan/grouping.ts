@@ -2,17 +2,20 @@
  * A query that groups by a table's primary key may use all columns of the table. A copy has no
  * primary key, so these columns are added to GROUP BY. Those that can't be are read by an aggregate.
  */
-import type { ColumnRef, JoinExpr, Node, RangeVar, SelectStmt } from 'libpg-query';
+import type { ColumnRef, FuncCall, JoinExpr, Node, RangeVar, SelectStmt } from 'libpg-query';
 import { quoteIdent } from '../../engine/quote.ts';
 import type { Column, Relation, Tables } from '../catalog/tables.ts';
 import { levelOf, sourceOf, type Level, type Source } from './pins.ts';
 import type { Replacement, SqlText } from './sql-text.ts';
-import { bareName, lastName, nameOf, targetsOf, walk } from './tree.ts';
+import { bareName, lastName, nameOf, targetsOf, walk, type Fields } from './tree.ts';
 
 const INCOMPARABLE =
   /^(?:json(?:path)?|xml|point|line|lseg|box|path|polygon|circle|(?:pg|txid)_snapshot)\b/;
 /** Nodes within which a column is not one of the group, or must stay as it is. */
 const NOT_OF_GROUP = /^(?:SubLink|GroupingFunc|Json\w+Agg)$/;
+
+const AGGREGATE =
+  /^(?:count|sum|avg|min|max|every|(?:bool|bit)_(?:and|or)|\w+_agg|(?:stddev|var)(?:_pop|_samp)?|variance)$/;
 
 /** PostgreSQL takes `GROUP BY (a, b)` for `GROUP BY a, b`. */
 const flatten = (item: Node): Node[] =>
@@ -82,6 +85,39 @@ function usesWholeRow(select: SelectStmt, { alias, relation }: Source): boolean 
       names.length === 1
         ? names[0] === alias && !hasColumn
         : names.at(-1) === undefined && names.at(-2) === alias && !isExpanded;
+  });
+  return found;
+}
+
+/**
+ * Whether a query may use a column after it has grouped its rows. Beside grouping sets, no other column
+ * may be added: PostgreSQL before 18 would sort by it in place of an equal one that is null in subtotals.
+ */
+function mayUseInGroups(
+  select: SelectStmt,
+  { alias, relation }: Source,
+  column: string,
+  { sources }: Level,
+  { routines }: Tables,
+): boolean {
+  const { targetList, havingClause, sortClause, distinctClause, windowClause } = select;
+  let found = false;
+  const search = (kind: string, fields: Fields): void => {
+    if (kind !== 'ColumnRef') return;
+    const [name, qualifier] = (fields as ColumnRef).fields!.map(nameOf).toReversed();
+    if (qualifier !== alias && sources.some((one) => one.alias === qualifier)) return;
+    // A name that is no column can mean the whole row, or a function of it.
+    const isRow =
+      (qualifier ?? name) === alias && !relation.columns.some((one) => one.name === name);
+    found ||= name === undefined || name === column || isRow;
+  };
+  walk([targetList, havingClause, sortClause, distinctClause, windowClause], (kind, fields) => {
+    const { funcname, over } = fields as FuncCall;
+    const name = lastName(funcname);
+    search(kind, fields);
+    // An aggregate in a subquery may be that of the subquery.
+    if (kind === 'SubLink') walk(fields, search);
+    return over !== undefined || !AGGREGATE.test(name) || routines.named(name).length > 0;
   });
   return found;
 }
@@ -215,6 +251,7 @@ export function dependentColumns(
     const isPlain = (name?: string): boolean => !rolledUp.some((one) => mayMean(one, alias, name));
     const others = columnsOf(relation).filter(
       ({ name }) =>
+        (!hasSets || mayUseInGroups(select, source, name, level, tables)) &&
         !rolledUp.map(columnOf).some((one) => one?.source === source && one.column === name),
     );
     const added = others

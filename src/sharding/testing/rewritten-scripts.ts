@@ -289,6 +289,16 @@ export const REWRITTEN: Record<string, string> = {
     select c.*, upper(c.name), count(born) from c join s on s.c = c.id group by c.id having born is not null order by born
     select name, born from (values ('a'), ('none')) x(name) left join c using (name) group by c.id, x.name
     select c.id, c.name from c join s on s.c = c.id group by 1, 2`,
+  'grouping sets beside a key whose table has a column that is only joined': `
+    create table a (id int primary key, k int); create table b (id int primary key, k int, v int)
+    insert into a select i, i % 3 from generate_series(1, 12) i; insert into b select i + 3, 9 - i, i from generate_series(1, 12) i
+    select a.id, rank() over (order by a.k), count(*) from a join b on a.k = b.k group by b.id, rollup (a.id, a.k)
+    select a.id, rank() over (order by a.k), sum(b.k), v from a join b on a.k = b.k group by b.id, rollup (a.id, a.k)
+    begin read only
+    select b.*, sum(v) over (), a.id from a join b on a.k = b.k group by b.id, rollup (a.id)
+    select to_json(b), a.id from a join b on a.k = b.k group by b.id, rollup (a.id)
+    select (select sum(b.k + n) from generate_series(1, 2) n), sum(v) over () from a join b on a.k = b.k group by b.id, rollup (a.id)
+    commit`,
   'GROUP BY a key beside columns that have no equality': `
     create domain doc as json; create table u (id int primary key, prefs json, body doc, route jsonpath, spots point[]); create table p (n int primary key, owner int, v text)
     insert into u values (1, '{"a":  1}', '[]', '$.a', '{"(1,2)"}'), (2, null, '{}', '$', null); insert into p select i, i % 2 + 1 from generate_series(1, 5) i
