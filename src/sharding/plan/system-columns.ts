@@ -57,6 +57,10 @@ interface NodeColumn {
   isSpread: boolean;
   /** Whether its values may have left their datanode. */
   isCopied: boolean;
+  /** Whether each datanode has all rows of its table. */
+  isReplicated: boolean;
+  /** Whether a function or an operator has combined it with a value, and so may have compared them. */
+  isCombined?: boolean;
   /** Its position in the result of its query, if that is known. */
   at?: number | undefined;
 }
@@ -110,9 +114,28 @@ function sidesOf(kind: string, fields: Fields): [Node, Node] | null {
   return [arg, { List: { items } }];
 }
 
+/** Returns the row and the name in `(t).ctid`, `(t.*).ctid` and `ctid(t)`, which are forms of `t.ctid`. */
+function systemFieldOf(node: Node): { row: Node; name: string; alias: string } | null {
+  const { arg, indirection } = 'A_Indirection' in node ? node.A_Indirection : {};
+  const { args, funcname } = 'FuncCall' in node ? node.FuncCall : {};
+  const row = arg ?? (args?.length === 1 ? args[0] : undefined);
+  const name = nameOf(indirection?.[0]) ?? lastName(funcname);
+  if (row === undefined || !('ColumnRef' in row) || !SYSTEM_COLUMNS.has(name)) return null;
+  const alias = bareName(row) ?? (namesOf(row)[0] === '*' ? namesOf(row)[1] : undefined);
+  return alias === undefined ? null : { row, name, alias };
+}
+
+/** Returns the operands of a function or an operator. */
+function operandsOf(node: Node): Node[] {
+  if ('FuncCall' in node) return node.FuncCall.args ?? [];
+  return 'A_Expr' in node ? [node.A_Expr.lexpr ?? [], node.A_Expr.rexpr!].flat() : [];
+}
+
 /** Returns the name and the qualifier of a column, with `*` for all, or nothing for another expression. */
 function namesOf(node: Node): string[] {
   const value = withoutCasts(node);
+  const field = systemFieldOf(value);
+  if (field !== null) return [field.name, field.alias];
   return 'ColumnRef' in value
     ? value.ColumnRef.fields!.map((one) => nameOf(one) ?? '*').toReversed()
     : [];
@@ -246,6 +269,9 @@ class Tracer {
   #expression(kind: string, fields: Fields, place: Place): NodeColumn[] {
     const node = { [kind]: fields } as unknown as Node;
     if (kind === 'ColumnRef') return columnsFor(node, place);
+    const row = systemFieldOf(node)?.row;
+    if (row !== undefined && !this.#isColumn(row) && columnsFor(node, place).length > 0)
+      return columnsFor(node, place);
     const sides = sidesOf(kind, fields);
     if (sides !== null) this.#compare(sides, place);
     if (sides !== null && kind !== 'CaseExpr') return [];
@@ -267,23 +293,34 @@ class Tracer {
         if (one.isCopied || namesOf(node.TypeCast.arg!).length === 0) refuse(one);
       return [];
     }
-    const isNeutral =
-      kind === 'NullTest' ||
-      fields['subLinkType'] === 'EXISTS_SUBLINK' ||
-      NEUTRAL.test(lastName(funcname));
-    return isNeutral ? [] : found;
+    if (fields['subLinkType'] === 'EXISTS_SUBLINK') return [];
+    if (kind === 'NullTest' || NEUTRAL.test(lastName(funcname)))
+      return found.filter(({ isCombined }) => isCombined);
+    const combines = operandsOf(node).filter((one) => !isSameEverywhere(one)).length > 1;
+    return combines ? found.map((one) => ({ ...one, isCombined: true })) : found;
+  }
+
+  /** PostgreSQL prefers a column to the row of a table with the same name. */
+  #isColumn(node: Node): boolean {
+    return [...this.#relations.values()].some(({ columns }) =>
+      columns.some(({ name }) => name === bareName(node)),
+    );
   }
 
   #compare(sides: readonly [Node, Node], place: Place): void {
     const found = sides.map((side) => this.within([side], place));
     if (sides.flatMap(itemsOf).some((one) => isTableName(withoutCasts(one))))
       for (const one of found.flat()) if (one.isCopied) refuse(one);
-    // Two columns that have not been copied meet only on one datanode.
+    // Two columns that have not been copied meet only on one datanode. But the place of a replicated
+    // row is also that of a distributed row on each of them.
+    const places = found.flat().filter(({ origin }) => origin === 'ctid');
+    const meetOnce =
+      !found.flat().some(({ isCopied }) => isCopied) &&
+      places.every((one) => one.isReplicated === places[0]!.isReplicated);
     const isHarmless = (one: Node): boolean =>
-      isSameEverywhere(one) ||
-      (columnsFor(one, place).length > 0 && !found.flat().some(({ isCopied }) => isCopied));
+      isSameEverywhere(one) || (columnsFor(one, place).length > 0 && meetOnce);
     for (const i of [0, 1])
-      if (!itemsOf(sides[1 - i]!).every(isHarmless))
+      if (found[i]!.some((one) => one.isCombined) || !itemsOf(sides[1 - i]!).every(isHarmless))
         requireKeys(found[i]!, itemsOf(sides[i]!), place, qualifiersIn(sides[1 - i]!));
   }
 
@@ -425,6 +462,7 @@ class Tracer {
           isSystem: true,
           isSpread,
           isCopied,
+          isReplicated: isReplicated(relation),
         }))
       : checkSystemColumns(definition, parseStatement(definition), this.#scope).map((one) => ({
           ...one,

@@ -358,6 +358,23 @@ export const REWRITTEN: Record<string, string> = {
     create view box as select id, k as xmin from t
     select t.id from box join t on t.id = box.id where xmin > 1
     insert into t values (1), (20) on conflict (id) do update set v = 'f' where t.xmin <> '5' returning id, xmax = 0`,
+  'system columns as fields, in functions and beside replicated rows': `${TABLES}
+    delete from t where (t).ctid = '(0,1)' -- 0A000
+    select id from t o where (o.*).ctid = '(0,1)' -- 0A000
+    delete from t where ctid(t) = '(0,1)' -- 0A000
+    select count(distinct (t).ctid) from t -- 0A000
+    delete from t where array_position('{"(0,1)"}'::tid[], ctid) is not null -- 0A000
+    delete from t where strpos(ctid::text, ',1)') > 0 -- 0A000
+    delete from t where '{"(0,1)": 1}'::jsonb -> ctid::text is not null -- 0A000
+    select id from (select id, strpos(ctid::text, ',1)') as n from t) s where n > 0 -- 0A000
+    delete from t using r where t.ctid = r.ctid -- 0A000
+    update t set k = k where id in (1, 2) and (t).tableoid = 't'::regclass and (t).ctid is not null
+    select id from t where id = 1 and strpos((t).ctid::text, ',') > 0
+    select id, length(ctid::text || 'x') is null from t where id = 1
+    select count(ctid::text) from t where xmin::text::bigint > 0
+    create type extent as (xmin int, xmax int); create table shape (id int, shape extent, bounds extent)
+    insert into shape select i, (i, 9)::extent, (i, 9)::extent from generate_series(1, 6) i
+    select id from shape where (shape).xmin > 2 and (bounds).xmin < 6`,
   'SET with a list of columns': `${TABLES}
     update t set (k, v) = (select max(k), count(*) from t o where o.k = t.k) returning *
     update t set (v, k) = row((select min(id) from t), default) where id > 4 returning *
