@@ -176,6 +176,17 @@ function declareTests(
     expect(last).toContain('0A000');
   });
 
+  it.each([READ, RETURNING])('refuses a changed precision of a result: %s', async (sql) => {
+    const last = await compare([
+      [1, q('alter table t add n numeric(5, 2)')],
+      [0, parse('s', sql), SYNC],
+      [1, q('alter table t alter n type numeric(9, 4)')],
+      EVICT,
+      [0, call('s'), SYNC, call('s'), SYNC, describeStatement('s'), SYNC],
+    ]);
+    expect(last).toBe('0A000 [I] 0A000 [I] 0A000 [I]');
+  });
+
   it('gives the error by which drivers know that they have to prepare again', async () => {
     const [one, two] = [await connect(proxy.ports[0]!), await connect(proxy.ports.at(-1)!)];
     const read = { name: 's', text: 'table changing' };

@@ -23,8 +23,8 @@ export function hasColumns(
   found: readonly ResultColumn[],
   isFromGtm: boolean,
 ): boolean {
-  const typeOf = ({ type }: ResultColumn): number =>
-    isFromGtm ? type : Math.min(type, FIRST_USER_OID);
+  const typeOf = ({ type, modifier }: ResultColumn): string =>
+    `${isFromGtm ? type : Math.min(type, FIRST_USER_OID)}(${modifier})`;
   return (
     columns === undefined ||
     (columns.length === found.length &&
