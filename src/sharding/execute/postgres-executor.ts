@@ -20,7 +20,7 @@ import { mayReadClock, withOneClock } from './clock-words.ts';
 import { refuseIfApplied } from './policies.ts';
 import { copy } from './copy.ts';
 import { define } from './define.ts';
-import type { Wanted } from '../session/exchange.ts';
+import { describeParsed, type Wanted } from '../session/exchange.ts';
 import { Executor, type Engine, type Statement } from './executor.ts';
 import { explain } from './explain.ts';
 import { CHANGES, functionsIn, inspect } from '../plan/inspect.ts';
@@ -32,7 +32,7 @@ import { insertInBatches } from './insert.ts';
 import { maintain } from './maintain.ts';
 import { isOldMap } from './old-map.ts';
 import { literal, withValues } from './parameter.ts';
-import { rewritten, type Request } from '../session/request.ts';
+import { NOTHING, rewritten, type Request } from '../session/request.ts';
 import type { SessionView } from '../session/session-view.ts';
 import { OutdatedPlan } from './revalidation.ts';
 import { prepareQuery } from './select.ts';
@@ -382,7 +382,7 @@ class PostgresExecutor extends Executor {
 
   /**
    * EXECUTE, also within EXPLAIN and CREATE TABLE AS: runs the statement that is prepared on the
-   * gtm, with the values of the arguments in place of its parameters.
+   * gtm, with the values of the arguments for its parameters.
    */
   async #executePrepared(
     request: Request,
@@ -411,6 +411,8 @@ class PostgresExecutor extends Executor {
       analysis.kind === 'gtm' && analysis.time === null && !mentionsTime(request.text);
     if (isLocal && sql.word(0) !== 'create')
       return this.#local(request, { ...analysis, runsCode: analysis.runsCode || runsCode });
+    // The gtm refuses to describe a statement whose columns have changed.
+    const description = await describeParsed(gtm, name, NOTHING);
     const evaluate = async (): Promise<(string | null)[][]> => {
       const list = `select ${types.map((type, i) => `(${written[i]})::${type}`).join(', ')}`;
       const { backend } = await transaction.on(GTM);
@@ -423,6 +425,17 @@ class PostgresExecutor extends Executor {
     const [values = []] = await (runsCode
       ? transaction.within(() => guarded(this.context, evaluate))
       : evaluate());
+    // A value in place of a parameter would give its column another name.
+    if (at === 0)
+      return super.run({
+        ...rewritten(request, query),
+        types: description.parameters,
+        columns: description.columns,
+        parameters: values.map((one) => ({
+          format: 0,
+          value: one === null ? null : Buffer.from(one),
+        })),
+      });
     const text = replaceParameters(
       query,
       values.map((value, i) => `(${literal(value)}::${types[i]})`),

@@ -375,6 +375,19 @@ export const REWRITTEN: Record<string, string> = {
     create type extent as (xmin int, xmax int); create table shape (id int, shape extent, bounds extent)
     insert into shape select i, (i, 9)::extent, (i, 9)::extent from generate_series(1, 6) i
     select id from shape where (shape).xmin > 2 and (bounds).xmin < 6`,
+  'EXECUTE after a change of definitions': `${TABLES}
+    prepare one (int, text) as select $1, $2, * from t where id = $1; prepare many (int) as select $1, * from t
+    prepare put (int) as insert into t (id) values ($1), ($1 + 1) returning *
+    execute one (1, null)
+    execute many (1)
+    alter table t add z int
+    execute one (1, 'a') -- 0A000
+    execute many (1) -- 0A000
+    execute put (20) -- 0A000
+    create table made as execute many (1) -- 0A000
+    alter table t drop z
+    execute put (20)
+    deallocate all`,
   'SET with a list of columns': `${TABLES}
     update t set (k, v) = (select max(k), count(*) from t o where o.k = t.k) returning *
     update t set (v, k) = row((select min(id) from t), default) where id > 4 returning *
