@@ -138,6 +138,9 @@ describeEngines(suiteVersions(15), (engine, version) => {
       isCitus ? '0A000' : '42704',
     ],
     ['an unknown group', 'create table x (a int) to group g', isCitus ? '0A000' : '42704'],
+    ['EXECUTE DIRECT on the gtm', "execute direct on (gtm) 'select 1'", '0A000'],
+    ['EXECUTE DIRECT on an unknown node', "execute direct on (dn9) 'select 1'", '42704'],
+    ['an option of EXPLAIN', 'explain (num_nodes) select 1', isCitus ? '42601' : '0A000'],
     ['a new node', 'create node dn9 with (type = datanode)', '0A000'],
     [
       'a unique key without the distribution column',

@@ -3,7 +3,7 @@ import type { IntoClause, RangeVar } from 'libpg-query';
 import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
 import { commandComplete } from '../../wire/backend.ts';
 import { runOn } from '../execute/answers.ts';
-import { runClusterCommand } from '../execute/cluster.ts';
+import { isSkipped, runClusterCommand } from '../execute/cluster.ts';
 import type { Context } from '../session/context.ts';
 import { ALL_AS_TEXT } from '../session/exchange.ts';
 import { GTM, notSupported } from '../nodes.ts';
@@ -50,7 +50,7 @@ export async function runCitusCommand(request: Request, context: Context): Promi
     // Citus refuses foreign keys to replicated tables once it has used parallel connections.
     await onGtm('set local citus.multi_shard_modify_mode = sequential', context);
     if (command.kind === 'create-table') return createTable(command.sql, clause, context);
-    await distribute(command.table, clause, context);
+    if (!(await isSkipped(command, context))) await distribute(command.table, clause, context);
     return commandComplete('ALTER TABLE');
   });
 }

@@ -6,7 +6,7 @@ import type { Context } from '../session/context.ts';
 import { define } from './define.ts';
 import { redistribute } from './redistribute.ts';
 import { planNodeCommand, type KnownNode } from '../plan/node-command.ts';
-import { readClusterCommand, type ClusterCommand } from '../plan/syntax.ts';
+import { namesIn, readClusterCommand, type ClusterCommand } from '../plan/syntax.ts';
 import type { Request } from '../session/request.ts';
 import { fetchRows } from '../session/exchange.ts';
 import { GTM, notSupported, onAll } from '../nodes.ts';
@@ -23,7 +23,7 @@ export async function runClusterCommand(request: Request, context: Context): Pro
     case 'create-table':
       return define(request, context, command.sql, command.clause);
     case 'alter-table':
-      await redistribute(command, context);
+      if (!(await isSkipped(command, context))) await redistribute(command, context);
       return done('ALTER TABLE');
     case 'node':
       await runNodeCommand(command, context);
@@ -42,8 +42,8 @@ export async function runClusterCommand(request: Request, context: Context): Pro
       return done(`${command.action} NODE GROUP`);
     }
     case 'execute-direct': {
-      database.checkDatanodes(command.nodes);
       await requireSuperuser('EXECUTE DIRECT', context);
+      await checkTargets(command.nodes, context);
       if (!/^\s*(?:select|show|explain|table|values|analyze|vacuum)\b/i.test(command.sql))
         throw new ClientError(
           '0A000',
@@ -67,6 +67,30 @@ export async function runClusterCommand(request: Request, context: Context): Pro
       return end;
     }
   }
+}
+
+/** Whether the table of ALTER TABLE IF EXISTS is missing, of which the client gets a notice. */
+export async function isSkipped(
+  { table, ifExists }: Extract<ClusterCommand, { kind: 'alter-table' }>,
+  { transaction, notice }: Context,
+): Promise<boolean> {
+  if (!ifExists) return false;
+  const { backend: gtm } = await transaction.on(GTM);
+  const [[found] = []] = await gtm.run(`select pg_catalog.to_regclass(${quoteLiteral(table)})`);
+  if (found === null)
+    notice({ message: `relation "${namesIn(table).at(-1)}" does not exist, skipping` });
+  return found === null;
+}
+
+/** @throws ClientError unless all nodes of EXECUTE DIRECT are datanodes */
+async function checkTargets(names: readonly string[], context: Context): Promise<void> {
+  const other = names.find((name) => !context.database.datanodes.includes(name));
+  if (other !== undefined && (await knownNodes(context)).some(({ name }) => name === other))
+    throw notSupported(
+      `EXECUTE DIRECT cannot run on "${other}", which is not a datanode`,
+      'Name a datanode. Without EXECUTE DIRECT, a query of the catalogs runs on the gtm.',
+    );
+  context.database.checkDatanodes(names);
 }
 
 async function requireSuperuser(statement: string, { transaction }: Context): Promise<void> {

@@ -24,6 +24,13 @@ beforeAll(async () => {
 });
 afterAll(() => shards?.stop());
 
+test('ALTER TABLE IF EXISTS skips only a missing table', async () => {
+  await run(owner, 'create table maybe (id int)', 'insert into maybe values (1)');
+  await run(owner, 'alter table if exists nowhere.maybe distribute by replication');
+  await run(owner, 'alter table if exists maybe distribute by replication');
+  expect(await counts('maybe')).toEqual([1, 1, 1]);
+});
+
 test('a table can change from any distribution to any other', async () => {
   await run(
     owner,

@@ -220,6 +220,13 @@ export class Analyst {
         `SET ${String(fields['name'])} is not supported in a sharded cluster`,
         'Use SET TRANSACTION with a transaction mode. Run pg_dump without --jobs.',
       );
+    if ('ExplainStmt' in statement)
+      for (const one of statement.ExplainStmt.options ?? [])
+        if ('DefElem' in one && /^(?:num_)?nodes$/.test(one.DefElem.defname!))
+          throw notSupported(
+            `the option ${one.DefElem.defname!.toUpperCase()} of EXPLAIN is not supported in a sharded cluster`,
+            'Leave it out. EXPLAIN always names the nodes.',
+          );
     if (SESSION.has(kind)) {
       const runsCode =
         kind === 'RefreshMatViewStmt' || (kind === 'FetchStmt' && this.tables.routines.hasCode);

@@ -72,6 +72,12 @@ it.each([
   ['create schema s create table t (a int) to node (dn1)', unsupported],
   ['clean connection to all for database postgres', unsupported],
   ['create barrier', unsupported],
+  ['create table t (a int, b int) distribute by hash (a, b)', unsupported],
+  ['alter table t distribute by range (a)', unsupported],
+  ['pause cluster', unsupported],
+  ["explain verbose execute direct on (dn1) 'select 1'", unsupported],
+  ["execute direct on (dn1) 'select '\n'1'", expect.objectContaining({ sql: 'select 1' })],
+  ["execute direct on (dn1) 'select ' '1'", null],
   ['alter table t /* a */ add node (dn3); -- b', expect.objectContaining({ add: ['dn3'] })],
   ['selec 1', null],
 ])('parses %s', (text, expected) => {

@@ -19,6 +19,7 @@ export type ClusterCommand =
       kind: 'alter-table';
       /** The name as it is written in the statement. */
       table: string;
+      ifExists?: boolean;
       clause: DistributionClause;
       add: readonly string[];
       remove: readonly string[];
@@ -81,14 +82,18 @@ class Reader {
 
   /** Reads a string constant of any form that ends the statement. */
   lastString(): string | null {
-    if (this.sql.word(this.at) !== "'" || this.at + 1 !== this.sql.tokens.length) return null;
+    // A constant can continue on the next line.
+    if (this.isAtEnd || this.sql.tokens.slice(this.at).some(({ word }) => word !== "'"))
+      return null;
     const query = tryParse(`select ${this.sql.slice(this.at)}`);
     const value = query && targetsOf((query as { SelectStmt: SelectStmt }).SelectStmt)[0]!.val;
     return value && 'A_Const' in value ? (value.A_Const.sval?.sval ?? '') : null;
   }
 }
 
-type Clauses = Partial<DistributionClause & Record<'add' | 'remove', readonly string[]>>;
+type Clauses = Partial<
+  DistributionClause & Record<'add' | 'remove', readonly string[]> & { lacking: string }
+>;
 
 /** Reads one clause. The reader's position means nothing if there is none. */
 function readClause(reader: Reader): Clauses | null {
@@ -96,7 +101,10 @@ function readClause(reader: Reader): Clauses | null {
     const word = reader.take('round', 'robin') ? 'roundrobin' : reader.sql.word(reader.at++);
     const isEmpty = reader.take('(', ')');
     const columns = !isEmpty && reader.sql.word(reader.at) === '(' ? reader.names() : [];
-    if (columns === null || columns.length > 1) return null;
+    if (columns === null) return null;
+    if (columns.length > 1) return { lacking: 'DISTRIBUTE BY with several columns' };
+    if (word === 'range' || word === 'shard')
+      return { lacking: `DISTRIBUTE BY ${word.toUpperCase()}` };
     if (word === 'replication' || word === 'roundrobin') return { method: word };
     const [column] = columns;
     return (word === 'hash' || word === 'modulo') && column ? { method: word, column } : null;
@@ -144,8 +152,9 @@ function readWithClauses(reader: Reader): ClusterCommand | null {
   const { sql } = reader;
   const creates = reader.take('create', 'table') || reader.take('create', 'unlogged', 'table');
   let table: string | null = null;
+  let ifExists = false;
   if (!creates && reader.take('alter', 'table')) {
-    reader.take('if', 'exists');
+    ifExists = reader.take('if', 'exists');
     reader.take('only');
     const from = reader.at;
     do if (reader.name() === null) return null;
@@ -153,16 +162,19 @@ function readWithClauses(reader: Reader): ClusterCommand | null {
     table = sql.slice(from, reader.at);
   }
   const { found, rest, others } = readClauses(reader);
-  const { add, remove, ...given } = Object.assign({}, ...found) as Clauses;
+  const { add, remove, lacking, ...given } = Object.assign({}, ...found) as Clauses;
   const clause = { method: null, column: null, nodes: null, group: null, ...given };
   const count = (...fields: string[]): number =>
     found.filter((one) => fields.some((field) => field in one)).length;
   if (found.length === 0 || count('method') > 1 || count('nodes', 'group') > 1) return null;
+  if (lacking !== undefined && (creates || table !== null))
+    return unsupported(lacking, 'Use HASH or MODULO with one column, ROUNDROBIN or REPLICATION.');
   if (table !== null) {
     if (others.every((word) => word === ','))
       return {
         kind: 'alter-table',
         table,
+        ...(ifExists && { ifExists }),
         clause,
         add: found.flatMap((one) => one.add ?? []),
         remove: found.flatMap((one) => one.remove ?? []),
@@ -200,6 +212,11 @@ function readNodeCommand(
     : null;
 }
 
+const explainsDirect = (sql: SqlText): boolean =>
+  sql.tokens.some((_, at) =>
+    ['execute', 'direct', 'on'].every((one, i) => sql.word(at + i) === one),
+  );
+
 /**
  * Reads a statement that PostgreSQL's parser has refused. Returns null if it is not one of
  * Postgres-XC's.
@@ -221,5 +238,9 @@ export function readClusterCommand(statement: string): ClusterCommand | null {
   }
   if (reader.take('clean', 'connection'))
     return unsupported('CLEAN CONNECTION', 'Coordinators close unused connections by themselves.');
+  if (reader.take('pause', 'cluster') || reader.take('unpause', 'cluster'))
+    return unsupported('pausing the cluster', 'Backups and new nodes need no pause.');
+  if (reader.sql.word(0) === 'explain' && explainsDirect(reader.sql))
+    return unsupported('EXPLAIN of EXECUTE DIRECT', 'Write EXPLAIN within the quotes.');
   return readWithClauses(reader);
 }
