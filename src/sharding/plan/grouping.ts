@@ -91,7 +91,7 @@ function usesWholeRow(select: SelectStmt, { alias, relation }: Source): boolean 
 
 /**
  * Whether a query may use a column after it has grouped its rows. Beside grouping sets, no other column
- * may be added: PostgreSQL before 18 would sort by it in place of an equal one that is null in subtotals.
+ * may be added: PostgreSQL 15 would sort by it in place of an equal one that is null in subtotals.
  */
 function mayUseInGroups(
   select: SelectStmt,
