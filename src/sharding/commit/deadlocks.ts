@@ -6,14 +6,6 @@ import type { Backend } from '../../router/servers/backend.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
 import { MAP_SETTING } from '../catalog/datanode.sql.ts';
 
-/** The same error as in PostgreSQL's DeadLockReport(). */
-export const DEADLOCK = {
-  severity: 'ERROR',
-  code: '40P01',
-  message: 'deadlock detected',
-  detail: 'Transactions wait for each other on several nodes.',
-};
-
 /**
  * The application_name of a session's connections to datanodes. The ID of the session's process on
  * the gtm follows.
@@ -24,11 +16,13 @@ const LOOK_MS = 500;
 /** How long a statement must have been running before the coordinator checks for a deadlock. */
 const DEADLOCK_TIMEOUT_MS = 1_000;
 
-/** Returns the sessions that wait for a lock, each with a session that holds it. */
+/** Returns the sessions that wait for a lock, each with one that holds it, and whether they run DDL. */
 const WAITING = `
 select waiter.pid, waiter.application_name, waiter.usename,
   holder.pid, holder.application_name, holder.usename,
-  pg_catalog.starts_with(waiter.query, 'set local ${MAP_SETTING} ')
+  pg_catalog.starts_with(waiter.query, 'set local ${MAP_SETTING} ') or exists (
+    select from pg_catalog.pg_locks where pid operator(pg_catalog.=) waiter.pid and not granted
+      and locktype operator(pg_catalog.=) 'relation' and mode operator(pg_catalog.!~) '^(AccessShare|Row)')
 from pg_catalog.pg_stat_activity as waiter,
   pg_catalog.unnest(pg_catalog.pg_blocking_pids(waiter.pid)) as blocking(pid)
   join pg_catalog.pg_stat_activity as holder on holder.pid operator(pg_catalog.=) blocking.pid
@@ -40,7 +34,7 @@ export interface Waiting {
   readonly id: string;
   /** performance.now() when its current request began; null if the session is idle. */
   readonly waitsSince: number | null;
-  /** Cancels the statement. The client gets PostgreSQL's error for deadlocks. */
+  /** Cancels the statement. Unless it can begin again, the client gets PostgreSQL's error for deadlocks. */
   breakDeadlock(): Promise<void>;
 }
 
@@ -102,7 +96,7 @@ export async function waitsForLock(id: string, onNodes: OnNodes): Promise<boolea
   return answers.includes(true);
 }
 
-/** @param movers receives the sessions that wait in order to move rows (redistribute.ts) */
+/** @param movers receives the sessions that wait in order to move rows (redistribute.ts), or for other DDL */
 async function waitsOn(
   backend: Backend,
   isGtm: boolean,
@@ -121,7 +115,7 @@ export function watchDeadlocks(sessions: () => Iterable<Waiting>, onNodes: OnNod
     const limit = performance.now() - DEADLOCK_TIMEOUT_MS;
     const isLate = ({ waitsSince }: Waiting): boolean => waitsSince !== null && waitsSince < limit;
     if (![...sessions()].some(isLate)) return;
-    // Spare sessions that move rows: under load, they would otherwise never lock all datanodes.
+    // Spare sessions that run DDL: under load, they would otherwise never lock all datanodes.
     const movers = new Set<string>();
     const waits = await onNodes((backend, isGtm) => waitsOn(backend, isGtm, movers));
     // PostgreSQL itself ends a deadlock within one server, and may choose another victim.

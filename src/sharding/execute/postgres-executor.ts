@@ -3,6 +3,7 @@ import type { ExecuteStmt, Node } from 'libpg-query';
 import { quoteLiteral } from '../../engine/quote.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
+import { CANCELED, serverErrorOf } from '../../router/client-errors.ts';
 import { Unread } from '../catalog/unread.ts';
 import { OWN_STATEMENT } from '../catalog/proofs.ts';
 import { mentionsTime } from '../plan/time.ts';
@@ -33,6 +34,7 @@ import { maintain } from './maintain.ts';
 import { isOldMap } from './old-map.ts';
 import { literal, withValues } from './parameter.ts';
 import { NOTHING, rewritten, type Request } from '../session/request.ts';
+import { DEADLOCK } from '../session/interrupts.ts';
 import type { SessionView } from '../session/session-view.ts';
 import { OutdatedPlan } from './revalidation.ts';
 import { prepareQuery } from './select.ts';
@@ -56,18 +58,21 @@ export const POSTGRES_ENGINE: Engine = {
 };
 
 class PostgresExecutor extends Executor {
+  /** Whether the running statement is a query or changes rows, so that a rollback undoes all of it. */
+  #isPlanned = false;
+
   constructor(context: Context, view: SessionView) {
     super(context, view);
     context.transaction.approve = () =>
       context.revalidation.confirm()?.then(() => view.announceCommit()) ?? view.announceCommit();
   }
 
-  /** Plans the statement again if definitions have changed, or rows have moved. */
+  /** Begins the statement again if definitions have changed, rows have moved, or it has met a deadlock. */
   override async run(request: Request): Promise<Buffer> {
     const { transaction, database, revalidation } = this.context;
     const [isAlone, isFirst] = [transaction.status === 'I', transaction.isEmpty];
     this.answer.begin();
-    for (let rest: Request | null = request, moves = 0; ;)
+    for (let rest: Request | null = request, attempts = 1; ;)
       try {
         const end = await super.run(rest);
         const confirming = revalidation.confirm();
@@ -76,20 +81,35 @@ class PostgresExecutor extends Executor {
       } catch (cause) {
         const error = await revalidation.explain(cause);
         const isOutdated = error instanceof OutdatedPlan;
-        if (!isOutdated && !isOldMap(error)) throw error;
+        const isVictim =
+          isFirst && attempts < ATTEMPTS && (await this.#clearDeadlock(request, error));
+        if (!isOutdated && !isVictim && !isOldMap(error)) throw error;
         if (isFirst) await (isAlone ? transaction.rollback() : transaction.restart());
         // The coordinator may not have heard of the move yet.
-        if (!isOutdated) await database.reload();
-        const mayRepeat = isOutdated
-          ? isFirst || error.isEarly
-          : isFirst && (moves += 1) < ATTEMPTS;
+        if (isOldMap(error)) await database.reload();
+        const mayRepeat = isOutdated ? isFirst || error.isEarly : isFirst && attempts++ < ATTEMPTS;
         rest = mayRepeat ? this.answer.rest(request) : null;
         if (rest === null) throw error;
         this.view.rolledBack();
       }
   }
 
+  /** Each node grants its locks in its own order, so a statement can deadlock where one server would not. */
+  async #clearDeadlock(request: Request, error: unknown): Promise<boolean> {
+    const { connections, mayHoldAdvisoryLocks } = this.context.transaction;
+    if (connections.interrupts.reason !== DEADLOCK || !this.#isPlanned || mayHoldAdvisoryLocks)
+      return false;
+    if (this.answer.rest(request) === null || commitsItself(request.text, this.view.analyst))
+      return false;
+    // After any other error, it may have committed.
+    if (serverErrorOf(error).code !== CANCELED.code) return false;
+    const isCleared = await connections.interrupts.clearDeadlock();
+    await connections.pending;
+    return isCleared;
+  }
+
   protected override analysed(text: string, statement: Analysis): void {
+    this.#isPlanned = 'time' in statement;
     this.context.revalidation.begin(text, statement);
   }
 

@@ -10,6 +10,13 @@ import { ClientError } from '../../wire/server.ts';
 /** The error that the client gets for its interrupted statement. */
 export type Reason = Pick<ServerError, 'code' | 'message' | 'detail'>;
 
+/** The same error as in PostgreSQL's DeadLockReport(). Any other reason replaces it. */
+export const DEADLOCK: Reason = {
+  code: '40P01',
+  message: 'deadlock detected',
+  detail: 'Transactions wait for each other on several nodes.',
+};
+
 const REPEAT_MS = 50;
 
 export class Interrupts {
@@ -51,9 +58,18 @@ export class Interrupts {
   /** Like raise(), but leaves the servers alone. Returns false if interrupts are ignored. */
   endWaits(reason: Reason = CANCELED): boolean {
     if (this.#isShielded) return false;
-    this.reason ??= reason;
+    if (this.reason === null || this.reason === DEADLOCK) this.reason = reason;
     for (const end of this.#waits) end();
     return true;
+  }
+
+  /** Lets the victim of a deadlock begin again. Returns false if it has been interrupted otherwise. */
+  async clearDeadlock(): Promise<boolean> {
+    if (this.reason !== DEADLOCK) return false;
+    clearTimeout(this.#timer);
+    await Promise.all(this.#sending);
+    if (this.reason === DEADLOCK) this.reason = null;
+    return this.reason === null;
   }
 
   /** @throws ClientError 57014 if the statement has been interrupted */

@@ -24,11 +24,11 @@ import type { Commits } from '../commit/commits.ts';
 import { Connections, type Nodes, type Tenant } from './connections.ts';
 import type { Context } from './context.ts';
 import type { Database } from '../catalog/database.ts';
-import { DEADLOCK, type Waiting } from '../commit/deadlocks.ts';
+import type { Waiting } from '../commit/deadlocks.ts';
 import type { Engine, Executor } from '../execute/executor.ts';
 import { Revalidation } from '../execute/revalidation.ts';
 import { ExtendedProtocol, nextStep } from './extended-protocol.ts';
-import type { Interrupts } from './interrupts.ts';
+import { DEADLOCK, type Interrupts } from './interrupts.ts';
 import { Lost } from './line.ts';
 import { TimeLimits, type Limit } from './time-limits.ts';
 import { encode, NOTHING, simpleRequest } from './request.ts';
@@ -135,7 +135,8 @@ export class Session implements ClientSession, Waiting {
       since: (limit) => this.#since(limit),
       exceeded: (limit, error) => {
         if (limit !== 'statement_timeout') this.end(error);
-        else if (this.#interrupts.reason === null) void this.#interrupts.raise(error);
+        else if ((this.#interrupts.reason ?? DEADLOCK) === DEADLOCK)
+          void this.#interrupts.raise(error);
       },
       keepAlive: () => {
         if (!this.#leavesLimitsToGtm) connections.keepAlive();
