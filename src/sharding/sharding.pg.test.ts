@@ -303,6 +303,9 @@ describeEngines(suiteVersions(15), (engine, version) => {
     expect(await ask(late)).toBe('DELETE_90 25001 [I]');
     expect(await ask(`begin; ${late}`)).toBe('BEGIN DELETE_90 25001 [E]');
     expect(await ask("prepare transaction 'x'")).toBe('ROLLBACK [I]');
+    const nested = 'begin; savepoint s; set transaction isolation level repeatable read';
+    expect(await ask(nested)).toBe('BEGIN SAVEPOINT 25001 [E]');
+    expect(await ask('rollback')).toBe('ROLLBACK [I]');
     expect(await ask("begin; delete from t; savepoint s; prepare transaction 'x'")).toMatch(
       / 0A000 \[I]$/,
     );

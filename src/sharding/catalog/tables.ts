@@ -384,16 +384,17 @@ export class Tables {
   /** Returns a table, and all tables whose rows a statement on it may change. */
   changedWith(table: Relation): readonly Relation[] {
     if (table.oid === '') return [table];
-    let found = this.#changedWith.get(table.oid);
-    if (found === undefined) {
-      found = closure(
+    let others = this.#changedWith.get(table.oid);
+    if (others === undefined) {
+      // The table itself is not kept, because a statement may have it from former definitions.
+      others = closure(
         table,
         this.relations.filter(({ changedBy }) => changedBy.length > 0),
         'changedBy',
-      );
-      this.#changedWith.set(table.oid, found);
+      ).slice(1);
+      this.#changedWith.set(table.oid, others);
     }
-    return found;
+    return [table, ...others];
   }
 
   /** Returns a table with its partitions or children. */

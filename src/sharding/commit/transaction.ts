@@ -396,6 +396,8 @@ export class Transaction {
 
   /** SET TRANSACTION. */
   async setModes(modes: string): Promise<void> {
+    // A server has to refuse the modes that a subtransaction can't have.
+    if (this.isEmpty && this.#savepoints.length > 0) await this.on(GTM);
     await this.runOnJoined(`set transaction ${modes}`);
     this.modes += ` ${modes}`;
   }

@@ -65,6 +65,29 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect(await run('select count(*), count(v) from t')).toEqual(['14|4']);
   });
 
+  it('a former plan leaves nothing among the new definitions', async () => {
+    await run(
+      "create type mood as enum ('glad'); create table m (id int, e mood) distribute by replication",
+    );
+    const session = await elsewhere();
+    const insert = (id: number) =>
+      session.query({
+        name: 'put',
+        text: 'insert into m (id, e) values ($1, $2)',
+        values: [id, 'glad'],
+      });
+    await insert(1);
+    // The types of its parameters are then inferred again, which waits on the gtm.
+    await run('create table other (id int)');
+    await run('begin; alter table m add extra int default 7');
+    const waiting = insert(2);
+    await untilWaiting(1);
+    await run('commit');
+    await waiting;
+    await insert(3);
+    expect(await run('select sum(extra) from m')).toEqual(['21']);
+  });
+
   it.each([
     ['select count(*) from gate, t', ['9']],
     ['select one from gate, t', Array<string>(9).fill('1')],

@@ -89,3 +89,11 @@ it.each(readdirSync(folder).filter((name) => name.endsWith('.txt')))('%s', async
   if (process.env['UPDATE_GOLDEN'] === '1') writeFileSync(file, formatScript(blocks));
   expect(formatScript(blocks)).toBe(readFileSync(file, 'utf8'));
 });
+
+it('does not keep a table that a statement has from former definitions', () => {
+  const { tables } = planner.scope;
+  const table = tables.relations.find(({ kind }) => kind === 'table')!;
+  const former = { ...table, oid: '1', columns: [] };
+  tables.changedWith(former);
+  expect(tables.changedWith({ ...table, oid: '1' })[0]!.columns).toEqual(table.columns);
+});
