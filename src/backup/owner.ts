@@ -94,10 +94,11 @@ export async function takeOverSystem(system: SystemFolder, writer: Writer): Prom
   const history = await writer.history();
   const [owner, known] = [await readOwner(system), await historiesIn(system)];
   const mine = withAncestors(history);
+  const hasBegunIt = owner?.clusterId === writer.clusterId && !owner.takeovers?.length;
   for (const own of mine) {
     const whole = partialNoteIn(own.parents.at(-1));
     // A copy of such a copy may continue the folder that the first one has begun.
-    if (whole !== undefined && !known.some((one) => isSameHistory(one, own)))
+    if (whole !== undefined && (hasBegunIt || !known.some((one) => isSameHistory(one, own))))
       throw onlyAPart(whole);
   }
   const inTheWay = known.find((one) => {

@@ -7,7 +7,7 @@ import { noteTimelines } from './origins.ts';
 import { claimSystem, readOwner, takeOverSystem, type Writer } from './owner.ts';
 import { pruneBackups, removeBackup } from './remove.ts';
 import { openRepository, SystemFolder } from './repository.ts';
-import { copyNote } from './restore/copy-note.ts';
+import { copyNote, partialNote } from './restore/copy-note.ts';
 import { targetIn } from './rivals.ts';
 import { described } from './testing/described.ts';
 
@@ -62,6 +62,16 @@ describe('a folder without an owner', () => {
     await put(FORK, 'wal', historyFileName(2));
     expect(await errorOf(takeOverSystem(system, writer('copy', COPY)))).toMatchObject(UNSAFE);
   });
+});
+
+it('a partial copy takes nothing over in its own folder, but a copy of it does', async () => {
+  const part = `${COPY}${partialNote('whole')}`;
+  await claimSystem(system, writer('part', part));
+  await backUp(1, 4, part);
+  expect(await errorOf(takeOverSystem(system, writer('part', part)))).toMatchObject(UNSAFE);
+  await takeOverSystem(system, writer('heir', part));
+  await takeOverSystem(system, writer('heir', part));
+  expect(await readOwner(system)).toMatchObject({ clusterId: 'heir' });
 });
 
 describe('a timeline that the cluster has not recorded', () => {
