@@ -70,14 +70,18 @@ export const UNDO_PLAN = format({
     made: nullable(
       object({
         record: UNDO_RECORD.schema,
-        tables: list(object({ oid: integer, label: text, owner: text, rows: integer })),
+        tables: list(
+          object({ oid: integer, label: text, owner: text, rows: integer, seal: integer }),
+        ),
       }),
     ),
     /** From old to new. Conflicts are final if no later merge can find their rows. */
     merges: list(
       object({
         xid: integer,
-        conflicts: nullable(object({ oid: integer, rows: integer, isFinal: boolean })),
+        conflicts: nullable(
+          object({ oid: integer, rows: integer, seal: integer, isFinal: boolean }),
+        ),
       }),
     ),
     /** Whether some of the rows were merged from private tables that have been dropped since. */

@@ -6,7 +6,7 @@ import { compareSql } from './compare.ts';
 import { sequencesOf } from './merge/catalog.ts';
 import { distinctColumns, parentRowsOf } from './parents.ts';
 import type { Place } from './places.ts';
-import { privateComment, privateName, type Purpose } from './private-tables.ts';
+import { privateComment, privateName, sealOf, type Purpose } from './private-tables.ts';
 import { IS_COLUMN } from './recipes/recipe.ts';
 import { replacingOf } from './replacing.ts';
 import { createAndLoad, isPlainType } from './rows.ts';
@@ -127,8 +127,10 @@ async function stage(staging: Staging, living: Living, claimed: Set<number>): Pr
     // Privileges alone do not keep pg_read_all_data out.
     if (former.hasRowSecurity || present.hasRowSecurity)
       await primary.run(`alter table ${name} enable row level security`);
-    const [oid] = await primary.run(`analyze ${name}; select ${quoteLiteral(name)}::regclass::oid`);
-    tables.push({ oid: Number(oid), label, owner: what.owner, rows });
+    const [oid, seal] = await primary.run(
+      `analyze ${name}; select ${quoteLiteral(name)}::regclass::oid; ${sealOf(name)}`,
+    );
+    tables.push({ oid: Number(oid), label, owner: what.owner, rows, seal: Number(seal) });
     return { label: rows === 0 ? null : label, rows };
   }
 

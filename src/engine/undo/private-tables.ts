@@ -21,6 +21,15 @@ const CONTENTS: Record<string, string> = {
 export const privateComment = (table: string, { time, id }: Mistake, purpose: Purpose): string =>
   `The rows of ${table}${CONTENTS[purpose.replace(/\d+$/, '')] ?? ''} before ${time}, from pgorbit undo ${id}`;
 
+/**
+ * A query for a number that changes with the columns of a table, and whenever a row is written. Unlike a
+ * checksum of the values, it depends on no setting, and runs no type's code. VACUUM keeps `xmin`.
+ */
+export const sealOf = (table: string): string => `select coalesce(sum(hashtext(fact)), 0) from (
+  select concat_ws(' ', tableoid, xmin, count(*)) from ${table} group by tableoid, xmin union all
+  select concat_ws(' ', attnum, attname, atttypid) from pg_attribute
+  where attrelid = ${quoteLiteral(table)}::regclass and attnum > 0) facts(fact)`;
+
 /** @param row a row of pg_class */
 export const isPrivate = (row: string): string => `
 exists (select from pg_description where (classoid, objoid, objsubid) = (${row}.tableoid, ${row}.oid, 0)

@@ -10,7 +10,7 @@ import { quoteIdent, quoteLiteral } from '../../quote.ts';
 import { isBusy, retryingLocks } from '../locks.ts';
 import { openRecords, type OpenRecords } from '../open-records.ts';
 import { withMerge, writePlan } from '../plans.ts';
-import { markAs, privateComment, privateName } from '../private-tables.ts';
+import { markAs, privateComment, privateName, sealOf } from '../private-tables.ts';
 import { noteMerge } from '../records.ts';
 import { makePrivate, routines, type Loan } from '../routines.ts';
 import { oidArray, stateOf, type Progress, type Session } from '../session.ts';
@@ -181,7 +181,7 @@ export class Merger {
     return merge;
   }
 
-  /** Rows that have been removed from a private table would pass for merged. */
+  /** Rows that have been removed from a private table, or changed in it, would pass for merged. */
   async #recount(merge: Merge): Promise<void> {
     for (const { name, label, reader: table, recorded, made } of merge.sources) {
       const { lost, written } = recorded.record;
@@ -193,6 +193,8 @@ export class Merger {
       });
       if (rows !== made.rows)
         throw changedTable(recorded, `${name} had ${made.rows} rows, and now has ${rows}`);
+      if ((await countAsOwner(this.#primary, merge, { table, sql: sealOf(name) })) !== made.seal)
+        throw changedTable(recorded, `the rows or columns of ${name} have been changed`);
     }
   }
 
@@ -342,7 +344,7 @@ export class Merger {
     // Without a key, a second merge could not tell which of the written rows are left.
     const isFinal = target.key === null && removes(target);
     for (const { recorded } of target.deltas) {
-      const left = table && { oid: table.oid, rows, isFinal };
+      const left = table && { oid: table.oid, rows, seal: table.seal, isFinal };
       await writePlan(primary, await withMerge(primary, recorded.plan, left));
       const note = noteMerge(recorded, isFinal ? null : (table?.oid ?? null));
       await primary.run((await primary.run(`select ${note}`))[0]!);
@@ -374,7 +376,10 @@ export class Merger {
   }
 
   /** An earlier merge's table is filled again. */
-  async #keepConflicts(merge: Merge, target: Target): Promise<{ oid: number; name: string }> {
+  async #keepConflicts(
+    merge: Merge,
+    target: Target,
+  ): Promise<{ oid: number; name: string; seal: number }> {
     const primary = this.#primary;
     const { recorded } = target.deltas[0]!;
     const { mistake, schema, record } = recorded;
@@ -396,6 +401,7 @@ export class Merger {
     const sql = `alter table ${name} set unlogged; delete from ${name};
       insert into ${name} ${conflictsOf(target)}; alter table ${name} set logged`;
     await runAsOwner(primary, merge, { table: target, sql });
-    return { oid: Number(oid), name: name! };
+    const seal = await countAsOwner(primary, merge, { table: target, sql: sealOf(name!) });
+    return { oid: Number(oid), name: name!, seal: seal! };
   }
 }

@@ -66,7 +66,7 @@ export interface Source extends PrivateTable {
   /** The table whose owner reads it. */
   reader: Table;
   /** As pgorbit has left it. Null if no plan says so. */
-  made: { owner: string; rows: number } | null;
+  made: { owner: string; rows: number; seal: number } | null;
 }
 
 export interface Merge {

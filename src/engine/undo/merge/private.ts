@@ -86,7 +86,7 @@ export function sourcesOf(
     return reader === undefined ? [] : [{ ...tables.get(label)!, recorded, reader, made }];
   };
   const own = new Set([recorded.label, record.lost, record.written].filter((one) => one !== null));
-  const rows = plan.merges.at(-1)?.conflicts?.rows;
+  const left = plan.merges.at(-1)?.conflicts;
   const owner = plan.made?.tables[0]?.owner ?? target.owner;
   return [
     ...[...own].flatMap((label) => sourceOf(label, target)),
@@ -98,7 +98,7 @@ export function sourcesOf(
             ...conflicts,
             recorded,
             reader: target,
-            made: rows === undefined ? null : { owner, rows },
+            made: left ? { ...left, owner } : null,
           },
         ]),
   ];

@@ -492,12 +492,13 @@ function surroundings(scenes: Scenes): void {
       { inserted: 0, conflicts: [{ rows: 1 }, { rows: 1 }] },
     ]);
     await zoned.run("delete from readings; update days set title = 'old'");
-    const conflicts = 'update readings_conflicts_1_1 set key = replace(key';
-    await zoned.run(`${conflicts}, '2026', '2025')`);
-    await expect(zoned.merge(mistake)).rejects.toThrow(
+    // Without a plan, no seal refuses the edit first.
+    const stray = await zoned.copy('stray');
+    await stray.dropPlans();
+    await stray.run("update readings_conflicts_1_1 set key = replace(key, '2026', '2025')");
+    await expect(stray.merge({ ...mistake, database: stray.name, databaseOid: 0 })).rejects.toThrow(
       'keys that belong to none of the former rows',
     );
-    await zoned.run(`${conflicts}, '2025', '2026')`);
     expect(await zoned.merge(mistake)).toMatchObject({ merged: true, conflictTables: [] });
     expect(await zoned.rows('readings')).toEqual(
       [1, 2].map((day) => `(1,"2026-01-0${day} 00:00:00+00","2026-01-01 00:00:00+00",r)`),

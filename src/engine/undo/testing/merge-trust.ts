@@ -98,6 +98,33 @@ export function ownersEdits(scenes: Scenes): void {
     }
   });
 
+  test('edited values, columns or conflicts stop the merge, and a vacuum does not', async () => {
+    const scene = await scenes.open(
+      'sealed',
+      `set role app; create table notes (id int primary key, v text); insert into notes values (1, 'a'), (2, 'b'), (3, 'c')`,
+    );
+    const mistake = await scene.err('delete from notes');
+    await scene.run("insert into notes values (1, 'new'), (2, 'new')");
+    await scene.undo(mistake);
+    await scene.merge(mistake, 'rest');
+    await scene.run("delete from notes where v = 'new'");
+    for (const [at, edit] of [
+      "update notes_before_1_1 set v = 'x' where id = 1",
+      'alter table notes_before_1_1 rename v to w; alter table notes_before_1_1 add v text',
+      'alter table notes_before_1_1 alter v type text using upper(v)',
+      "update notes_conflicts_1_1 set key = '(1)'",
+      "update notes_conflicts_1_1 set key = '(3)' where key = '(2)'",
+    ].entries()) {
+      const copy = await scene.copy(String(at));
+      await copy.run(`set role app; ${edit}`);
+      const there = { ...mistake, database: copy.name, databaseOid: 0 };
+      await expect(copy.merge(there)).rejects.toThrow('have been changed');
+    }
+    await scene.run('vacuum (full, freeze) notes_before_1_1, notes_conflicts_1_1');
+    await scene.merge(mistake);
+    expect(await scene.rows('notes')).toEqual(['(1,a)', '(2,b)', '(3,c)']);
+  });
+
   test("a private table with its former owner's code is not read by the new one", async () => {
     const [scene, mistake] = await reloaded('handed');
     await scene.run(
