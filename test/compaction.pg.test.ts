@@ -58,6 +58,9 @@ groups:
       expect((await cluster.cli('status')).stdout).toContain('reclaim --compact');
       await cluster.must('branch', 'create', 'side');
       expect(await compact()).toMatchObject({ compacted: 0 });
+      expect((await cluster.cli('volume', 'reclaim', '--compact')).stdout).toContain(
+        'What a branch',
+      );
       await cluster.must('branch', 'rm', 'side');
       await cluster.must('stop', 'n2');
       await expect(compact()).rejects.toThrow("n2 can't be recloned");

@@ -113,6 +113,10 @@ function reclaim(command: Command): void {
       context.out.text(
         `${formatBytes(freed)} of WAL shared again${compacted === undefined ? '' : `; ${formatBytes(compacted)} rewritten`}${recloned.length === 0 ? '' : `; recloned the replicas of ${recloned.join(', ')}`}. \`pgorbit volume du\` shows what is left; btrfs can take a minute to free the space.\n`,
       );
+      if (compacted === 0)
+        context.out.text(
+          'Nothing was worth rewriting. What a branch, a standby or kept data still hold is skipped, because it would not be freed.\n',
+        );
       context.out.document({ shared, recloned, compacted });
     },
   );
