@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { explainStartFailure } from '../../engine/explain.ts';
 import type { MemberReport } from '../../model/report.ts';
+import { toReport } from '../../system/errors.ts';
+import { walError } from '../../volume/wal-disk/marks.ts';
 import { waitOf } from '../health/waits.ts';
 import { Scene, down, LACKS_WAL } from './testing/build.ts';
 
@@ -49,6 +51,13 @@ describe('a member keeps its data', () => {
     `FATAL:  could not extend file "base/5/1": wrote only 4096 of 8192 bytes\nHINT:  Check free disk space.${IN_REPLAY}`,
   ])('if it does not start for another reason: %s', (log) => {
     expect(quorum().report('n2', failing(log)).wait(HOUR_MS).members['n2']?.incarnation).toBe(1);
+  });
+
+  it('until its next attempt has confirmed that its WAL folder is missing', () => {
+    const error = toReport(walError({ path: '/wal/n2', mount: '/wal' }, 'missing'));
+    const scene = quorum().report('n2', { ...down(false), failures: 9, error });
+    expect(scene.wait(9_000).members['n2']?.incarnation).toBe(1);
+    expect(scene.wait(3_000).members['n2']?.incarnation).toBe(2);
   });
 
   it('with `reinit: manual`, which is an event once and stops no failover', () => {

@@ -83,7 +83,9 @@ function lastingEvidence(context: Context, member: MemberRecord): string | null 
   const key = `${name}:${incarnation}`;
   const lasts = context.heldFor(`evidence:${key}`, evidence !== null) > timeout;
   // A server that dies in replay runs for a moment after each start, and reports no error then.
+  // A start that the storage has prevented may succeed at the next attempt, so that evidence must last.
   const diesRepeatedly =
+    report.error?.code !== 'volume-failed' &&
     report.failures >= FAILED_STARTS &&
     context.heldFor(`broken:${key}`, true) >= timeout - EVIDENCE_MS &&
     report.pid === null;

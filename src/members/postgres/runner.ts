@@ -226,7 +226,8 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
         await this.#refuseDiverged(signal);
       if (step.do === 'promise') await this.#promise(signal);
       else this.#attached = (await perform(this.member, step, signal)) ?? this.#attached;
-      if (step.do === 'attach') this.#forgetFailures();
+      // Earlier failures would end the promotion that has just succeeded.
+      if (step.do === 'attach' || step.do === 'take-over') this.#forgetFailures();
     } catch (error) {
       if (step.do === 'attach' || step.do === 'set-aside') await this.member.storage.putBack();
       throw error;
@@ -260,6 +261,8 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     await this.member.storage.putBack();
     await promise(this.member, term, signal, (position) => {
       this.member.memory.noteVerified(term, position);
+      // Earlier failures would count against this member as the candidate.
+      this.#forgetFailures();
       if (this.facts === null) return;
       this.facts = { ...this.facts, promisedTerm: term, promised: { term, ...position } };
       this.tell();
