@@ -314,7 +314,9 @@ function restart(context: Context, operation: Of<'restart'>): boolean {
       report.ready &&
       (primary || streams(context, operation.current)));
   if (back) {
-    const refused = problemOf(context, operation.current, 'former-settings');
+    const refused =
+      problemOf(context, operation.current, 'former-settings') ??
+      problemOf(context, operation.current, 'wal-not-moved');
     if (refused === undefined) context.change({ operation: { ...operation, current: null } });
     else
       finish(

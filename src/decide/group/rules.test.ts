@@ -684,6 +684,7 @@ const TESTS: Record<string, () => void> = {
     for (const [code, restarts] of [
       ['settings-unreadable', 1],
       ['former-settings', 2],
+      ['wal-not-moved', 2],
     ] as const) {
       const broken = new Scene(['n1', 'n2']);
       const problem = { code, level: 'warning', message: 'x', hint: '', since: '' } as const;
