@@ -1,5 +1,5 @@
 /** WAL on a disk of its own: moves, copies, and disks that are absent, empty or have gone back in time. */
-import { mkdir, readdir, readlink, rm, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readlink, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
 import { readPlace } from '../src/volume/wal-disk/marks.ts';
@@ -55,6 +55,15 @@ async function outdated(folder: string, member: string): Promise<string> {
   const counter = await counterOf(member);
   await expect.poll(() => counterOf(member)).toBeGreaterThan(counter + 2);
   return saved;
+}
+
+/** Begins a segment after the last checkpoint, and waits until the agent has seen it in use. */
+async function newestSegment(primary: string): Promise<string> {
+  const wal = await walOf(primary);
+  await askMember(cluster, 'select pg_switch_wal()');
+  await outdated(join(wal, 'wal.json'), primary);
+  const name = await askMember(cluster, 'select pg_walfile_name(pg_current_wal_lsn())');
+  return join(wal, 'pg_wal', name!);
 }
 
 describe.skipIf(whyNot !== null)(`on a shared volume${NOTE}`, () => {
@@ -118,6 +127,25 @@ describe.skipIf(whyNot !== null)(`on a shared volume${NOTE}`, () => {
     await expectSound(root);
   });
 
+  test("nobody is promoted while the primary's last segment is missing", async () => {
+    const { name, pid } = await cluster.primary();
+    const senders = await askMember(
+      cluster,
+      "select string_agg(pid::text, ' ') from pg_stat_replication",
+    );
+    for (const sender of senders!.split(' ')) process.kill(Number(sender), 'SIGSTOP');
+    const [segment, right] = [await newestSegment(name), join(cluster.folder, 'segment')];
+    await cluster.killAgentAndWatchdogs('h1');
+    process.kill(pid!, 'SIGQUIT');
+    await expect.poll(() => readdir('/proc')).not.toContain(String(pid));
+    await rename(segment, right);
+    await cluster.cli('up', '--timeout', '5s');
+    await expect.poll(() => cluster.story()).toContain('lacks a segment');
+    expect(await cluster.group()).toMatchObject({ state: 'down' });
+    await rename(right, segment);
+    await expectSound(root);
+  });
+
   test('a restore in place keeps the former WAL until it is undone and discarded', async () => {
     await cluster.must('backup');
     await askMember(cluster, 'create table later ()');
@@ -156,7 +184,7 @@ describe.skipIf(whyNot !== null)(`in a quorum group${NOTE}`, () => {
     await expectSound(root);
   });
 
-  test.each(['older WAL', 'older data', "another member's WAL", 'no WAL'])(
+  test.each(['older WAL', 'older data', "another member's WAL", 'no WAL', 'a lost segment'])(
     'a primary with %s neither starts nor votes, and is copied again',
     async (fault) => {
       const { name, pid } = await cluster.primary();
@@ -166,10 +194,12 @@ describe.skipIf(whyNot !== null)(`in a quorum group${NOTE}`, () => {
         fault.startsWith('older') ? lost : await walOf(NAMES.find((one) => one !== name)!),
         name,
       );
+      const deleted =
+        fault === 'a lost segment' ? await newestSegment(name) : fault === 'no WAL' && wal;
       await cluster.killAgentAndWatchdogs('h1');
       process.kill(pid!, 'SIGQUIT');
       await expect.poll(() => readdir('/proc')).not.toContain(String(pid));
-      await (fault === 'no WAL' ? rm(wal, { recursive: true }) : copy(saved, lost));
+      await (deleted ? rm(deleted, { recursive: true }) : copy(saved, lost));
       await cluster.must('up');
       expect((await cluster.primary()).name).not.toBe(name);
       expect(await walOf(name)).not.toBe(wal);
@@ -189,7 +219,9 @@ describe.skipIf(whyNot !== null)(`in a quorum group${NOTE}`, () => {
     const file = join(cluster.folder, 'small.yaml');
     const { document } = await cluster.call('GET /v1/cluster', {});
     await writeFile(file, document!.manifest.replace(`${name}: {`, `${name}: { wal: ${small},`));
-    await cluster.cli('up', file, '--timeout', '10s');
+    expect((await cluster.cli('up', file, '--timeout', '60s')).stderr).toContain(
+      'the remaining members were not restarted',
+    );
     await expect.poll(problems).toContain('its WAL could not be moved');
     await expect.poll(() => cluster.member(name)).toMatchObject({ state: 'streaming' });
     expect(await readdir(small)).toEqual([]);

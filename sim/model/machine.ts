@@ -60,6 +60,8 @@ export function machineOf(agent: ModelAgent): Machine {
     walDisk: {
       readPlace: async () => null,
       faultOf: notSimulated,
+      isCutShort: async () => false,
+      forgetReached: notSimulated,
       raiseCounter: notSimulated,
       moveWal: notSimulated,
       requireWholeWal: async () => {},

@@ -61,6 +61,8 @@ export const WAL_PLACE = format({
     /** Present during a move. */
     next: optional(nullable(walFolder)),
     counter: number,
+    /** A position up to which the server has had WAL on disk since its last start. */
+    reached: optional(text),
   }),
 });
 export type WalPlace = Decoded<typeof WAL_PLACE>;

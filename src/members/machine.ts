@@ -91,8 +91,14 @@ import { refuseBadSettings } from '../engine/refused-settings.ts';
 import type { EngineSpec, GroupSpec } from '../model/spec.ts';
 import { withRoom } from '../system/reserve.ts';
 import { collectorEnded, makeCollectorFiles } from '../engine/logging.ts';
-import { faultOf, raiseCounter, readPlace, requireWholeWal } from '../volume/wal-disk/marks.ts';
-import { disownWal, moveWal, settleMove } from '../volume/wal-disk/move.ts';
+import {
+  faultOf,
+  forgetReached,
+  raiseCounter,
+  readPlace,
+  requireWholeWal,
+} from '../volume/wal-disk/marks.ts';
+import { disownWal, isCutShort, moveWal, settleMove } from '../volume/wal-disk/move.ts';
 
 const kept = new KeptReads();
 
@@ -211,7 +217,17 @@ export const MACHINE = {
   readTail,
   makeCollectorFiles,
   collectorEnded,
-  walDisk: { readPlace, faultOf, raiseCounter, requireWholeWal, moveWal, settleMove, disownWal },
+  walDisk: {
+    readPlace,
+    faultOf,
+    isCutShort,
+    forgetReached,
+    raiseCounter,
+    requireWholeWal,
+    moveWal,
+    settleMove,
+    disownWal,
+  },
 
   // ------------------------------------------------------------------ processes
 

@@ -58,8 +58,10 @@ export class WalDisk {
       return;
     if (runs && at - this.#counted.at < COUNT_EVERY_MS) return;
     this.#counted = { at, position };
+    // A standby may discard WAL that it has only received.
+    const reached = observation?.inRecovery ? observation.lsn : observation?.flushed;
     this.#counting = walDisk
-      .raiseCounter(place.dir)
+      .raiseCounter(place.dir, runs ? reached : null)
       .catch((error: unknown) => environment.log.debug({ err: error }, 'the WAL was not counted'))
       .finally(() => (this.#counting = null));
   }
@@ -86,13 +88,22 @@ export class WalDisk {
     const fault = await walDisk.faultOf(folder, counter);
     // A manifest that names another place has given that disk up.
     if (fault === 'unmounted' && this.isMisplaced) return 'missing';
-    return fault ?? ((await data.walLink()) === walIn(folder) ? null : 'missing');
+    if (fault !== null) return fault;
+    if ((await data.walLink()) !== walIn(folder)) return 'missing';
+    return (await walDisk.isCutShort(place.dir, environment.account)) ? 'short' : null;
   }
 
-  /** Before the data are started, or vote. */
+  /** Before the data vote. */
   async require(): Promise<void> {
     const fault = await this.fault();
     if (fault !== null) throw walError(this.folder!, fault);
+  }
+
+  /** Before a start or a rewind. */
+  async use(): Promise<void> {
+    await this.require();
+    const { place, environment } = this.#member;
+    if (this.folder !== null) await environment.machine.walDisk.forgetReached(place.dir);
   }
 
   /** Before the data are replaced. The new ones would put their WAL into the empty mount point. */
@@ -103,7 +114,7 @@ export class WalDisk {
 
   /** Before a start. If the WAL can't be moved, the server starts with it where it is. */
   async place(): Promise<void> {
-    await this.require();
+    await this.use();
     if (!this.isMisplaced) return;
     const { place, environment } = this.#member;
     const root = this.#wanted;

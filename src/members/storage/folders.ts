@@ -278,7 +278,10 @@ export abstract class Folders {
         !(await data.look({ written: null, quorum: false })).standbySignal,
       leftWal: async (successor, signal) => {
         await machine.walDisk.requireWholeWal(dir);
-        return data.leftWal(successor, signal);
+        const left = await data.leftWal(successor, signal);
+        if (left.doubt === null && (await machine.walDisk.isCutShort(dir, account)))
+          left.doubt = `${join(dataDir, 'pg_wal')} lacks a segment that the server has written`;
+        return left;
       },
       offerWal: async () =>
         machine.openRestore(

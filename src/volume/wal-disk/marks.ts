@@ -9,6 +9,9 @@
  * While WAL is written, the agent raises the counter, first beside the WAL and then beside the data. If
  * the data have 7, a crash leaves 7 or 8 beside the WAL. With 6, the WAL's disk has gone back in time,
  * and with 9, that of the data. pg_control would show this only back to the last checkpoint.
+ *
+ * The data also note how far the WAL has got. Without that, WAL whose last segments were deleted would
+ * look like WAL that ends there.
  */
 import { basename, dirname, join } from 'node:path';
 import { decodeIfSound, decodeText } from '../../contract/format.ts';
@@ -60,6 +63,7 @@ const FAULTS = {
   missing: 'is missing, or belongs to other data',
   older: 'is older than the data: its disk has gone back in time',
   newer: 'is newer than the data: their disk has gone back in time',
+  short: 'lacks a segment that the server has written and still needs',
 };
 export type WalFault = keyof typeof FAULTS;
 
@@ -94,12 +98,20 @@ export async function requireWholeWal(dir: string): Promise<void> {
   if (fault !== null && fault !== 'newer') throw walError(place.folder, fault);
 }
 
+/** Before a start or a rewind, which may discard the end of the WAL. */
+export async function forgetReached(dir: string): Promise<void> {
+  const place = await readPlace(dir);
+  if (place?.reached === undefined) return;
+  delete place.reached;
+  await writePlace(dir, place);
+}
+
 /** Does nothing while the two counters disagree, so that the evidence stays. */
-export async function raiseCounter(dir: string): Promise<void> {
+export async function raiseCounter(dir: string, reached?: string | null): Promise<void> {
   const place = await readPlace(dir);
   if (place?.folder == null || (await faultOf(place.folder, place.counter)) !== null) return;
   await writeCounter(place.folder, place.counter + 1);
-  await writePlace(dir, { ...place, counter: place.counter + 1 });
+  await writePlace(dir, { ...place, counter: place.counter + 1, ...(reached && { reached }) });
 }
 
 /** Deletes a folder only if it has its mark. That goes last, for the next attempt. */

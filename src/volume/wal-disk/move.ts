@@ -21,7 +21,7 @@ import {
   writeCounter,
   writePlace,
 } from './marks.ts';
-import { settleWal, switchWal } from './tasks.ts';
+import { lacksSegment, settleWal, switchWal } from './tasks.ts';
 
 /** Completes a move that has replaced pg_wal, and otherwise takes it back. */
 export async function settleMove(dir: string, account: Account): Promise<void> {
@@ -62,6 +62,13 @@ export async function moveWal(
   } finally {
     await settleMove(dir, account);
   }
+}
+
+/** Whether the WAL of a stopped server has lost a segment since the counter was last raised. */
+export async function isCutShort(dir: string, account: Account): Promise<boolean> {
+  const reached = (await readPlace(dir))?.reached;
+  if (reached === undefined) return false;
+  return account.run(lacksSegment, { data: await dataIn(dir, account), reached });
 }
 
 /** After this, the deletion of the member's folder leaves the WAL folder alone. */

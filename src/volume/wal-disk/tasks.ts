@@ -6,7 +6,7 @@ import { positionOnDisk } from '../../engine/wal-end.ts';
 import { task } from '../../system/account.ts';
 import { syncFolder, withFile } from '../../system/durable.ts';
 import { ifMissing, PgorbitError } from '../../system/errors.ts';
-import { parseLsn, parseSegmentName } from '../../system/lsn.ts';
+import { parseLsn, parseSegmentName, segmentEnd, segmentStart } from '../../system/lsn.ts';
 import {
   constants,
   copyFile,
@@ -77,6 +77,20 @@ export const settleWal = task('settle-wal', async ({ data }: { data: string }) =
   await syncFolder(data);
   return linkOf(data);
 });
+
+/** Whether a segment from the redo point up to `reached` is absent on all timelines. */
+export const lacksSegment = task(
+  'lacks-segment',
+  async ({ data, reached }: { data: string; reached: string }) => {
+    const names = await readdir(namesIn(data).wal).catch(ifMissing([]));
+    const { redo, walSegmentSize } = await readControlFile(data);
+    const starts = new Set(names.map((name) => parseSegmentName(name, walSegmentSize)?.start));
+    const [from, to] = [parseLsn(redo), parseLsn(reached)];
+    for (let at = from; at < to; at = segmentEnd(at, walSegmentSize))
+      if (!starts.has(segmentStart(at, walSegmentSize))) return true;
+    return false;
+  },
+);
 
 /** From where a clone needs the WAL of these data; null if the clone gets it by itself. */
 export const outsideWal = task('outside-wal', async ({ data }: { data: string }) => {

@@ -41,7 +41,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
   try {
     if (from === goal.upstream) await source.makeSlot(goal.slot);
     // Older WAL would not show all pages that have changed.
-    await member.wal.require();
+    await member.wal.use();
     await requireRoom(member, 0);
     const {
       how,
