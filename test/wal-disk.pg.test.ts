@@ -235,6 +235,15 @@ describe.skipIf(whyNot !== null)(`in a quorum group${NOTE}`, () => {
     await expectSound(root);
   });
 
+  test('a disk that is unmounted under running servers is named', async () => {
+    await mustRun('umount', ['--lazy', root]);
+    await expect
+      .poll(async () => (await cluster.cli('status')).stdout)
+      .toContain('attach the right disk at once');
+    await mustRun('mount', ['--bind', `${root}-disk`, root]);
+    await expectSound(root);
+  });
+
   test('a disk that is not mounted is waited for, and `destroy` empties it', async () => {
     const before = await Promise.all(NAMES.map(walOf));
     await cluster.must('down');

@@ -26,6 +26,7 @@ export class WalDisk {
   #counted = { at: -Infinity, position: '' };
   #counting: Promise<void> | null = null;
   #failure: MemberProblem | null = null;
+  #lost: MemberProblem | null = null;
 
   constructor(member: Parts) {
     this.#member = member;
@@ -41,7 +42,7 @@ export class WalDisk {
   }
 
   get problems(): MemberProblem[] {
-    return this.#failure !== null && this.isMisplaced ? [this.#failure] : [];
+    return [this.isMisplaced ? this.#failure : null, this.#lost].filter((one) => one !== null);
   }
 
   /** For each round. While the server runs, it waits for no write. */
@@ -54,16 +55,34 @@ export class WalDisk {
     if (found?.next !== undefined && !runs) await this.#settle().catch(() => undefined);
     const position = runs ? `${observation?.lsn} ${observation?.received}` : '';
     const at = this.#member.now();
-    if (this.folder === null || position === this.#counted.position || this.#counting !== null)
-      return;
+    if (!runs) this.#lost = null;
+    const isCounted = position === this.#counted.position && this.#lost === null;
+    if (this.folder === null || isCounted || this.#counting !== null) return;
     if (runs && at - this.#counted.at < COUNT_EVERY_MS) return;
     this.#counted = { at, position };
     // A standby may discard WAL that it has only received.
     const reached = observation?.inRecovery ? observation.lsn : observation?.flushed;
     this.#counting = walDisk
       .raiseCounter(place.dir, runs ? reached : null)
+      .then((fault) => this.#noteLost(runs ? fault : null))
       .catch((error: unknown) => environment.log.debug({ err: error }, 'the WAL was not counted'))
       .finally(() => (this.#counting = null));
+  }
+
+  /** A running server writes on into the segment that it has open, and stops at the next one. */
+  #noteLost(fault: WalFault | null): void {
+    if (fault === null || this.folder === null) this.#lost = null;
+    else if (this.#lost === null) {
+      const { message } = walError(this.folder, fault);
+      const [code, level] = ['wal-folder-lost', 'warning'] as const;
+      const hint = 'attach the right disk at once: the server stops at its next WAL segment';
+      this.#lost = { code, level, message, hint, since: new Date().toISOString() };
+      this.#member.tell({
+        level,
+        kind: 'wal-folder-lost',
+        message: `${this.#member.place.member}: ${message}`,
+      });
+    }
   }
 
   /** Waits until nothing is being written beside the data. */

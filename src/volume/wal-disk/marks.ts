@@ -106,12 +106,15 @@ export async function forgetReached(dir: string): Promise<void> {
   await writePlace(dir, place);
 }
 
-/** Does nothing while the two counters disagree, so that the evidence stays. */
-export async function raiseCounter(dir: string, reached?: string | null): Promise<void> {
+/** Does nothing while the two counters disagree, so that the evidence stays. @returns that fault */
+export async function raiseCounter(dir: string, reached?: string | null): Promise<WalFault | null> {
   const place = await readPlace(dir);
-  if (place?.folder == null || (await faultOf(place.folder, place.counter)) !== null) return;
+  if (place?.folder == null) return null;
+  const fault = await faultOf(place.folder, place.counter);
+  if (fault !== null) return fault;
   await writeCounter(place.folder, place.counter + 1);
   await writePlace(dir, { ...place, counter: place.counter + 1, ...(reached && { reached }) });
+  return null;
 }
 
 /** Deletes a folder only if it has its mark. That goes last, for the next attempt. */

@@ -117,6 +117,7 @@ export const CHINESE_TITLES: Readonly<Record<string, string>> = {
   'promotion-failed': '提升失败',
   'queries-canceled': '已终止阻塞回放的会话',
   'read-only': '新会话只能读',
+  'wal-folder-lost': 'WAL 目录丢失',
   'wal-not-moved': 'WAL 未能迁移',
   compacted: '已整理部分数据文件',
   'workers-held': '扩展的后台进程已暂停',
