@@ -36,7 +36,7 @@ type Step = (
   quick: boolean,
 ) => AsyncGenerator<[load: string, turns: Turns]>;
 
-const STEPS: Record<string, Step> = { transactions, queries, prisma };
+const STEPS: Record<string, Step> = { selects: selectsByKey, transactions, queries, prisma };
 
 export const bench: Bench = {
   summary: 'a sharded cluster beside one server',
@@ -126,6 +126,20 @@ const psql = (uri: string, command: string): ReturnType<typeof mustRun> =>
 const turnsOf = <T>(ways: Record<string, T>, run: (way: T) => Promise<number>): Turns =>
   Object.entries(ways).map(([name, way]) => [name, () => run(way)]);
 
+const pgbench = (uris: Record<string, string>, ...args: string[]): Turns =>
+  turnsOf(uris, (uri) => throughput(uri, args));
+
+async function* selectsByKey(
+  shards: TestShards,
+  single: TestPostgres,
+  quick: boolean,
+): ReturnType<Step> {
+  const both = urisOf(shards, single);
+  for (const uri of Object.values(both)) await initialise(uri, quick ? 1 : 10);
+  yield ['select by key', pgbench(both, '-S')];
+  yield ['select by key, prepared', pgbench(both, '-S', '-M', 'prepared')];
+}
+
 async function* transactions(
   shards: TestShards,
   single: TestPostgres,
@@ -133,11 +147,6 @@ async function* transactions(
 ): ReturnType<Step> {
   const both = urisOf(shards, single);
   for (const uri of Object.values(both)) await initialise(uri, quick ? 1 : 10);
-  const pgbench = (uris: Record<string, string>, ...args: string[]): Turns =>
-    turnsOf(uris, (uri) => throughput(uri, args));
-  yield ['select by key', pgbench(both, '-S')];
-  yield ['select by key, prepared', pgbench(both, '-S', '-M', 'prepared')];
-
   const script = join(single.dir, 'own-row.sql');
   await writeFile(script, OWN_ROW);
   for (const [way, uri] of Object.entries(both)) {

@@ -209,7 +209,7 @@ export const SECTIONS: Record<string, Section> = {
     tables: [UPGRADE],
   },
   sharding: {
-    command: 'sharding --steps transactions',
+    command: 'sharding --steps selects,transactions',
     tables: [
       { by: { 'per second': 'load' }, cells: beside('rate', 'way', 'cluster', 'one server') },
     ],
