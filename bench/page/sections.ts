@@ -106,7 +106,7 @@ export const SECTIONS: Record<string, Section> = {
           'btrfs with `wal`': of('tps', { way: 'btrfs with wal' }),
           'ratio without': over(of('tps', { way: 'btrfs' }), of('tps', { way: 'ext4' })),
           'ratio with': over(of('tps', { way: 'btrfs with wal' }), of('tps', { way: 'ext4' })),
-          'WAL, MB': megabytes('walBytes'),
+          'WAL disk, MB': times(1024 ** -2, of('walBytes', { way: 'btrfs with wal' })),
         },
       },
     ],
