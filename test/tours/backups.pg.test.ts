@@ -122,9 +122,10 @@ step('`undo --merge` reverses a transaction in two tables, and keeps a later wri
   );
   await queryAt(owner, 'update wired.plain set one = 5');
   const { mistakes } = await cluster.must<MistakeList>('undo', 'ls', '--table', 'parted');
-  await cluster.must('undo', mistakes[0]!.id, '--yes');
-  await withEdits(superuser, () =>
-    cluster.must('undo', mistakes[0]!.id, '--merge', '--always-triggers', 'fire', '--yes'),
+  await withEdits(
+    superuser,
+    () => cluster.must('undo', mistakes[0]!.id, '--yes'),
+    () => cluster.must('undo', mistakes[0]!.id, '--merge', '--always-triggers', 'fire', '--yes'),
   );
   expect(
     await queryAt(owner, 'select filled, one from wired.plain join wired.parted using (id)'),

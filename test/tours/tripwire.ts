@@ -86,7 +86,7 @@ begin
     where relkind = 'r' and relname ~ '_(before|lost|after)_' loop
     execute format('create index on %1$s (id) where id > public.wire(%2$L);
       create statistics wired.%3$I on (id + public.wire(%2$L)) from %1$s;
-      alter table %1$s add check (id > public.wire(%2$L)), alter id type public.checked, enable row level security;
+      alter table %1$s add check (id > public.wire(%2$L)), enable row level security;
       create policy policy on %1$s using (id > public.wire(%2$L));
       create trigger trigger before insert or update or delete on %1$s execute function public.fire();
       create table wired.%4$I () inherits (%1$s)', own, 'private table', 's' || own::oid, 'c' || own::oid);
@@ -116,10 +116,24 @@ export const asOwner = (target: Target): Target => ({
   database: NAME,
 });
 
+const onPrivateTables = (statement: string): string => `do $$ declare own regclass; begin
+  for own in select oid from pg_class where relkind = 'r' and relname ~ '_(before|lost|after)_' loop
+    execute format('${statement}', own);
+  end loop; end $$`;
+
 /** Lets the role edit the private tables of an undo, and checks that their merge has not been misled. */
-export async function withEdits(superuser: Target, merge: () => Promise<unknown>): Promise<void> {
+export async function withEdits(
+  superuser: Target,
+  undo: () => Promise<unknown>,
+  merge: () => Promise<unknown>,
+): Promise<void> {
   const admin = { ...superuser, database: NAME };
   await run(admin, 'create table public.admins (id serial primary key)');
+  await undo();
+  await run(asOwner(superuser), onPrivateTables('alter table %s alter id type public.checked'));
+  await expect(merge()).rejects.toThrow('have been changed');
+  await run(asOwner(superuser), onPrivateTables('drop table %s'));
+  await undo();
   await run(asOwner(superuser), EDITS);
   await merge();
   expect(
