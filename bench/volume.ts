@@ -45,13 +45,12 @@ export const bench: Bench = {
       });
     }
     if (steps.includes('compact')) {
-      const row = await compact(context);
-      rows.push({ round: 1, way: 'compact', ...row });
-      Object.assign(ratios, {
-        copies_before: row['before'],
-        peak_copies: row['peak'],
-        copies_after: row['after'],
-      });
+      const found: Row[] = [];
+      for (const round of roundsOf(context, 3))
+        found.push({ round, way: 'compact', ...(await compact(context)) });
+      rows.push(...found);
+      for (const column of ['before', 'peak', 'after'])
+        ratios[`copies_${column}`] = median(found.map((row) => Number(row[column])));
     }
     return { rows, ratios };
   },
@@ -136,7 +135,7 @@ const rate = ({ quick }: BenchContext, way: (typeof WAYS)[number]): Promise<Row>
     return { tps: Math.round(tps), walBytes: await walBytes() };
   });
 
-function compact({ quick, only, say }: BenchContext): Promise<Record<string, number>> {
+function compact({ quick, only }: BenchContext): Promise<Record<string, number>> {
   const scale = Number(only.scales ?? (quick ? 10 : 400));
   return inGroup('btrfs with wal', scale, async ({ cluster, primary, walBytes }) => {
     const settled = async (): Promise<number> => {
@@ -161,7 +160,6 @@ function compact({ quick, only, say }: BenchContext): Promise<Record<string, num
       .ended.finally(() => clearInterval(watch));
     const total = seconds(performance.now() - started);
     if (code !== 0) throw new Error(stderr);
-    say(stderr);
     const after = await settled();
     const { tps, failed } = await writers.stop();
     return {

@@ -155,7 +155,6 @@ export const SECTIONS: Record<string, Section> = {
   },
   compaction: {
     command: 'volume --steps compact --scales 400',
-    rounds: 1,
     faults: ['failed'],
     tables: [
       {
