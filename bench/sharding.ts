@@ -41,7 +41,14 @@ const STEPS: Record<string, Step> = { selects: selectsByKey, transactions, queri
 export const bench: Bench = {
   summary: 'a sharded cluster beside one server',
   run: async (context) => {
-    const steps = chosen(context, 'steps', [...Object.keys(STEPS), 'migration']);
+    const all = [...Object.keys(STEPS), 'migration'];
+    // `transactions` includes `selects`.
+    const steps = chosen(
+      context,
+      'steps',
+      all,
+      all.filter((one) => one !== 'selects'),
+    );
     const shards = await start(SETTINGS);
     const single = await TestPostgres.create(VERSION, { settings: SETTINGS });
     cleanUpWith(() => single.destroy());
@@ -145,8 +152,8 @@ async function* transactions(
   single: TestPostgres,
   quick: boolean,
 ): ReturnType<Step> {
+  yield* selectsByKey(shards, single, quick);
   const both = urisOf(shards, single);
-  for (const uri of Object.values(both)) await initialise(uri, quick ? 1 : 10);
   const script = join(single.dir, 'own-row.sql');
   await writeFile(script, OWN_ROW);
   for (const [way, uri] of Object.entries(both)) {

@@ -208,7 +208,7 @@ export const SECTIONS: Record<string, Section> = {
     tables: [UPGRADE],
   },
   sharding: {
-    command: 'sharding --steps selects,transactions',
+    command: 'sharding --steps transactions',
     tables: [
       { by: { 'per second': 'load' }, cells: beside('rate', 'way', 'cluster', 'one server') },
     ],
