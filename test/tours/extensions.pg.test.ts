@@ -115,6 +115,11 @@ ${pair(cluster)}`,
 
 step('the audit log has the changes of pgorbit, but not its polling', async () => {
   await healthy(cluster);
+  // The agent's last change is the installation of its views, which follows `up` by a few seconds.
+  for (const database of ['postgres', 'template1', 'shop', 'maps'])
+    await expect
+      .poll(() => ask(shop.replace(/shop$/, database), "select to_regclass('pgorbit.members')"))
+      .toBe('pgorbit.members');
   const before = [await audited('n1'), await audited('n2')];
   expect(before[0]!.join('\n')).toMatch(
     /,CREATE ROLE,.*app[^]*,CREATE DATABASE,[^]*,CREATE EXTENSION,/,
