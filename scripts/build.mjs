@@ -32,6 +32,7 @@ const PROGRAMS = {
   console: 'src/console/main.ts',
   router: 'src/router/main.ts',
   'router-worker': 'src/router/worker.ts',
+  pgbouncer: 'src/members/pgbouncer/main.ts',
   sharding: 'src/sharding/main.ts',
 };
 

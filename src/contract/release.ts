@@ -46,6 +46,9 @@ const FEATURES = {
   'wal-disk': '0.5.0',
   compaction: '0.5.0',
   'notify-ca': '0.5.0',
+  pgbouncer: '0.5.0',
+  'router-limits': '0.5.0',
+  'router-certificate': '0.5.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

@@ -13,7 +13,9 @@ import {
   text,
   texts,
 } from '../model/schema.ts';
-import { format } from './format.ts';
+import { errorOrNull } from '../model/error.ts';
+import { certificateFiles, routerLimit } from '../model/spec.ts';
+import { format, type Decoded } from './format.ts';
 import { remoteTls } from './parts.ts';
 import { VERSIONS } from './versions.ts';
 
@@ -31,6 +33,19 @@ const config = {
   maxLagMs: number,
   consistency: oneOf('session', 'global', 'eventual'),
   tls: nullable(object({ key: text, cert: text })),
+  certificate: optional(certificateFiles),
+  ownTls: optional(object({ key: text, cert: text })),
+  limits: optional(list(routerLimit)),
+  idleMs: optional(number),
+  pgbouncer: optional(
+    object({
+      mode: oneOf('transaction', 'session'),
+      settings: map(text),
+      avoidsSocket: boolean,
+      prefersTls: boolean,
+      replicationUser: text,
+    }),
+  ),
   requireTls: boolean,
   hba: texts,
   remoteTls: nullable(remoteTls),
@@ -58,3 +73,13 @@ export const SUPERVISOR_FILE = format({
   versionField: 'supervisor',
   schema: object({ ...config, worker: texts, supervisor: number }),
 });
+
+/** state.json of a PgBouncer. `error` says why it serves no clients. */
+export const PGBOUNCER_STATE = format({
+  version: 1,
+  schema: object({
+    process: nullable(object({ pid: number, startTime: text, bootId: text })),
+    error: errorOrNull,
+  }),
+});
+export type PgBouncerState = Decoded<typeof PGBOUNCER_STATE>;

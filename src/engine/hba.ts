@@ -39,6 +39,8 @@ export interface HbaInput {
   tls: boolean;
   /** Whether the members' hosts log in as any user with a certificate (node-certificate.ts). */
   citus?: boolean | undefined;
+  /** Whether the group has a PgBouncer, which shows one certificate for all users. */
+  pgbouncer?: boolean;
   /** Whether routers may log in with a certificate. */
   trustsRouters?: boolean;
 }
@@ -116,12 +118,14 @@ export function renderHba(input: HbaInput): string {
   }
   if (input.routed !== undefined) {
     const { hba, byCertificate } = input.routed;
+    const asRouter = `${scram}\tclientcert=${input.pgbouncer === true ? 'verify-ca' : 'verify-full'}`;
     lines.push(
       '# From the manifest, with exceptions for the routers, which apply these rules, too:',
     );
-    for (const rule of hba) lines.push(...exceptionsTo(rule, near, byCertificate), rule);
+    for (const rule of hba)
+      lines.push(...exceptionsTo(rule, near, byCertificate ? asRouter : null), rule);
     if (byCertificate)
-      for (const address of near) add('hostssl', 'replication', 'all', address, AS_ROUTER);
+      for (const address of near) add('hostssl', 'replication', 'all', address, asRouter);
   }
   lines.push('# For all others:');
   add('local', 'all', 'all', scram);
@@ -129,14 +133,13 @@ export function renderHba(input: HbaInput): string {
   return sealed('pg_hba', lines);
 }
 
-const AS_ROUTER = 'scram-sha-256\tclientcert=verify-full';
-
 /**
  * The lines before a rule that would stop a router. Each matches a part of the rule's connections,
  * and admits no other client than the rule does.
  * @param hosts the cluster's addresses, with their masks
+ * @param asRouter the method for a router's certificate; null if the server accepts none
  */
-function exceptionsTo(line: string, hosts: readonly string[], byCertificate: boolean): string[] {
+function exceptionsTo(line: string, hosts: readonly string[], asRouter: string | null): string[] {
   const rule = parseRule(line);
   const [type = '', databases, users, ...from] = selectorOf(rule);
   if (type === 'local' || type === 'hostgssenc' || rule.options.length > 0) return [];
@@ -148,8 +151,8 @@ function exceptionsTo(line: string, hosts: readonly string[], byCertificate: boo
     [...new Set(addresses)].map((address) => [kind, databases, users, address, method].join('\t'));
   // A router never has the password itself. `md5` asks for SCRAM unless a role has only MD5.
   if (rule.method === 'password') return lines(type, 'md5');
-  return rule.method === 'reject' && byCertificate && type !== 'hostnossl'
-    ? lines('hostssl', AS_ROUTER)
+  return rule.method === 'reject' && asRouter !== null && type !== 'hostnossl'
+    ? lines('hostssl', asRouter)
     : [];
 }
 

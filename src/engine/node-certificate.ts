@@ -17,7 +17,7 @@ import {
 import type { Accounts } from '../model/spec.ts';
 
 /** A certificate and its key, as PEM. */
-interface Certified {
+export interface Certified {
   cert: string;
   key: string;
 }
@@ -58,6 +58,18 @@ export const routerAuthority = (secrets: Pick<Accounts, 'agent'>): Certified =>
 export const userCertificate = (key: string, user: string): Certified =>
   certify(createPrivateKey(key), ROUTERS, user);
 
+/**
+ * It gets PgBouncer past the rules that reject its host. Its name is longer than that of any role, so
+ * it is no login without a password.
+ */
+export const pgBouncerCertificate = (secrets: Pick<Accounts, 'agent'>): Certified =>
+  certify(
+    keyFor(secrets, 'router authority'),
+    ROUTERS,
+    'pgorbit pgbouncer'.padEnd(64, '.'),
+    keyFor(secrets, 'pgbouncer'),
+  );
+
 /** With it, routers ask each other for a connection to a member's Unix socket. */
 export const relayKey = ({ agent }: Pick<Accounts, 'agent'>): string =>
   createHmac('sha256', agent.password).update('router relay').digest('base64url');
@@ -74,8 +86,8 @@ function keyFor({ agent }: Pick<Accounts, 'agent'>, purpose: string): KeyObject 
 const nameOf = (text: string): Buffer =>
   der(SEQUENCE, der(SET, der(SEQUENCE, COMMON_NAME, der(TEXT, text))));
 
-/** Issuer and subject have the same key. Ed25519 signatures are deterministic. */
-function certify(key: KeyObject, issuer: string, subject: string): Certified {
+/** Ed25519 signatures are deterministic. */
+function certify(signer: KeyObject, issuer: string, subject: string, key = signer): Certified {
   // This is TBSCertificate of RFC 5280, with the date that means "does not expire".
   const content = der(
     SEQUENCE,
@@ -86,7 +98,7 @@ function certify(key: KeyObject, issuer: string, subject: string): Certified {
     nameOf(subject),
     createPublicKey(key).export({ format: 'der', type: 'spki' }),
   );
-  const signed = der(SEQUENCE, content, ED25519, der(BITS, hex('00'), sign(null, content, key)));
+  const signed = der(SEQUENCE, content, ED25519, der(BITS, hex('00'), sign(null, content, signer)));
   return {
     cert: new X509Certificate(signed).toString(),
     key: key.export({ format: 'pem', type: 'pkcs8' }).toString(),

@@ -16,9 +16,13 @@ export interface RoutedRules {
   byCertificate: boolean;
 }
 
+/** Whether routers or PgBouncers apply the group's rules to their clients. */
+export const hasProxy = ({ router, pgbouncer }: Pick<GroupSpec, 'router' | 'pgbouncer'>): boolean =>
+  router != null || pgbouncer !== undefined;
+
 /** The group whose rules the routers or coordinators in front of `group` apply. */
 const routerGroupOf = ({ groups }: ClusterSpec, group: GroupSpec): GroupSpec | undefined =>
-  group.router && group.hba
+  hasProxy(group) && group.hba
     ? group
     : Object.values(groups).find(({ sharding }) => sharding?.datanodes.includes(group.name));
 

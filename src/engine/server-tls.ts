@@ -14,6 +14,10 @@ export function serverTls(settings: Readonly<Record<string, string>>): ServerTls
   return settings['ssl_cert_file'] === undefined ? 'cluster' : 'own';
 }
 
+/** How pgorbit's own clients reach the group. Those of a gtm also use its coordinators. */
+export const groupTls = ({ settings, sharding, router }: GroupSpec): ServerTls =>
+  sharding !== undefined && router?.certificate !== undefined ? 'own' : serverTls(settings);
+
 /** The TLS options for clients of such servers. @param ca the cluster's CA certificates as PEM */
 export function remoteTlsOf(kind: ServerTls, ca: string): RemoteTls | undefined {
   if (kind === 'off') return undefined;

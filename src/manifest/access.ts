@@ -1,14 +1,14 @@
 /** Where the rules of `pg_hba` do not hold, and where they hinder the routers. Pure. */
 import { isIP } from 'node:net';
 import { coversAddress, parseRule, type Rule } from '../engine/hba-rule.ts';
-import { groupsBehind, takeCertificate } from '../engine/routed-rules.ts';
+import { groupsBehind, hasProxy, takeCertificate } from '../engine/routed-rules.ts';
 import { serverTls } from '../engine/server-tls.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../model/spec.ts';
 import { isLocal } from '../wire/remote-tls.ts';
 import { coordinatorsOf, routerHosts } from './routers.ts';
 
 const withRoutedRules = ({ groups }: ClusterSpec): GroupSpec[] =>
-  Object.values(groups).filter(({ router, hba }) => router != null && hba !== undefined);
+  Object.values(groups).filter((group) => hasProxy(group) && group.hba !== undefined);
 
 /** The groups whose rules do not hold on the members' ports, although nobody has chosen that. */
 export const unenforcedGroups = (spec: ClusterSpec): string[] =>
@@ -71,6 +71,9 @@ function hindrance(spec: ClusterSpec, group: GroupSpec): string | null {
       addresses.some((address) => isIP(address) === 0 || coversAddress(rule, address) !== false),
   );
   if (remote === undefined) return null;
+  if (group.pgbouncer !== undefined && parseRule(remote).method === 'reject')
+    return `in group ${group.name}, the rule \`${remote}\` also applies to PgBouncer's own connections, so it may refuse clients that an earlier rule admits: admit these roles from the cluster's hosts, too`;
+  if (!group.router) return null;
   const trouble = `in group ${group.name}, the rule \`${remote}\` also applies to the routers' own connections`;
   const local = find(({ type, method }) => type === 'local' && !/^(scram|md5)/.test(method));
   if (local !== undefined)

@@ -2,12 +2,13 @@
  * Checks that the parts of a manifest are consistent with each other. Each check skips the parts in
  * which the schema check (structure.ts) has already found an error.
  */
-import { coordinatorsOf, ROUTER_ENDPOINTS, routerHosts } from './routers.ts';
+import { coordinatorsOf, pgBouncerHosts, ROUTER_ENDPOINTS, routerHosts } from './routers.ts';
 import { checkHbaRule, checkIdentMapping } from '../engine/access-rules.ts';
 import { checkArchives } from './check-archive.ts';
 import { checkBackup } from './check-backup.ts';
 import { checkCommit } from './check-commit.ts';
 import { checkDuties } from './check-duties.ts';
+import { checkCertificates, checkLimits, checkPgBouncer } from './check-routers.ts';
 import { checkSources } from './check-source.ts';
 import {
   checkFolders,
@@ -51,6 +52,9 @@ export function checkConsistency(subject: CheckInput): Problem[] {
     inGroups(checkArchives),
     inGroups(checkBackup),
     inGroups(checkRouters),
+    inGroups(checkLimits),
+    inGroups(checkCertificates),
+    inGroups(checkPgBouncer),
     checkSharding,
     inGroups(checkCitus),
     inGroups(checkCoordinators),
@@ -156,10 +160,11 @@ const noSuchHost = (name: string, hosts: string[], path: string[]): Problem =>
 
 function* checkRouters({ spec, group, at, isValid }: GroupInput): Problems {
   const hosts = Object.keys(spec.hosts);
-  for (const [i, name] of (group.router?.hosts ?? []).entries()) {
-    const path = [...at, 'router', 'hosts', String(i)];
-    if (!hosts.includes(name) && isValid(...path)) yield noSuchHost(name, hosts, path);
-  }
+  for (const key of ['router', 'pgbouncer'] as const)
+    for (const [i, name] of (group[key]?.hosts ?? []).entries()) {
+      const path = [...at, key, 'hosts', String(i)];
+      if (!hosts.includes(name) && isValid(...path)) yield noSuchHost(name, hosts, path);
+    }
 }
 
 function* checkCoordinators({ spec, group, at, isValid }: GroupInput): Problems {
@@ -242,6 +247,11 @@ function* checkPorts({ spec, isValid }: CheckInput): Problems {
       const who = `the router of group \`${group.name}\` on host \`${name}\``;
       for (const [endpoint, port] of Object.entries(group.router!.ports))
         yield* claim(['groups', group.name, 'router', endpoint], who, name, port);
+    }
+  for (const group of Object.values(spec.groups))
+    for (const { name } of pgBouncerHosts(spec, group)) {
+      const who = `the PgBouncer of group \`${group.name}\` on host \`${name}\``;
+      yield* claim(['groups', group.name, 'pgbouncer', 'port'], who, name, group.pgbouncer!.port);
     }
   for (const group of Object.values(spec.groups))
     for (const { name, host, port } of coordinatorsOf(group)) {

@@ -1,32 +1,44 @@
-/** Fits the connections of a group's routers into its max_connections. Pure. */
+/** Fits the connections of a group's routers and PgBouncers into its max_connections. Pure. */
 import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
 import { ROUTER } from './defaults.ts';
-import { routerHosts } from './routers.ts';
+import { pgBouncerHosts, routerHosts } from './routers.ts';
 
 /** The connections that are left to agents, commands and direct clients. */
 const FOR_OTHERS = 10;
 const FOR_AGENT = 2;
+/** Its supervisor, and the agent's check. */
+const FOR_PGBOUNCER = 2;
 /** With fewer, one open transaction would hold up all clients of a router. */
 const FEWEST = 2;
 
 const allOf = ({ settings }: GroupSpec): number => Number(settings['max_connections'] ?? 100);
 
-/** The connections that ordinary roles can have, after the agent's and one for each router's worker. */
+/** The connections that ordinary roles can have, after the agent's and those of the processes in front. */
 export function connectionsForClients(spec: ClusterSpec, group: GroupSpec): number {
   const { settings, router } = group;
   const reserved =
     Number(settings['superuser_reserved_connections'] ?? 3) +
     Number(settings['reserved_connections'] ?? 0);
+  const workers = routerHosts(spec, group).length * (router?.workers ?? 1);
   return (
-    allOf(group) - reserved - FOR_AGENT - routerHosts(spec, group).length * (router?.workers ?? 1)
+    allOf(group) -
+    reserved -
+    FOR_AGENT -
+    workers -
+    FOR_PGBOUNCER * pgBouncerHosts(spec, group).length
   );
 }
 
 function fittingLimit(spec: ClusterSpec, group: GroupSpec): number {
   const room = connectionsForClients(spec, group);
-  const share = (room - Math.min(FOR_OTHERS, room / 5)) / routerHosts(spec, group).length;
+  const pools = routerHosts(spec, group).length + pgBouncerHosts(spec, group).length;
+  const share = (room - Math.min(FOR_OTHERS, room / 5)) / pools;
   return Number.isFinite(share) ? Math.max(FEWEST, Math.floor(share)) : Infinity;
 }
+
+/** The most connections of one PgBouncer. They can change while its clients are connected. */
+export const pgBouncerConnections = (spec: ClusterSpec, group: GroupSpec): number =>
+  group.pgbouncer?.connections ?? Math.min(ROUTER.connections, fittingLimit(spec, group));
 
 /**
  * Chooses `connections` for new routers whose manifest leaves it open. The choice never shrinks. It
@@ -59,9 +71,16 @@ export function fitConnections(before: ClusterSpec | null, wanted: ClusterSpec):
 /** One sentence for each group whose routers may open more connections than its servers accept. */
 export const connectionWarnings = (spec: ClusterSpec): string[] =>
   Object.values(spec.groups).flatMap((group) => {
-    const wanted = routerHosts(spec, group).length * (group.router?.connections ?? 0);
+    const wanted =
+      routerHosts(spec, group).length * (group.router?.connections ?? 0) +
+      pgBouncerHosts(spec, group).length * pgBouncerConnections(spec, group);
+    const who = [group.router ? 'routers' : [], group.pgbouncer ? 'PgBouncers' : []].flat();
+    const keys = [
+      group.router ? '`router`' : [],
+      group.pgbouncer?.connections ? '`pgbouncer`' : [],
+    ];
     const lacking = wanted - connectionsForClients(spec, group);
     return wanted > 0 && lacking > 0
-      ? `the routers of group ${group.name} may open ${wanted} connections to a server with max_connections = ${allOf(group)}, and so leave none for direct clients: raise max_connections to ${allOf(group) + lacking + FOR_OTHERS}, or give \`router\` the key \`connections: ${fittingLimit(spec, group)}\``
+      ? `the ${who.join(' and ')} of group ${group.name} may open ${wanted} connections to a server with max_connections = ${allOf(group)}, and so leave none for direct clients: raise max_connections to ${allOf(group) + lacking + FOR_OTHERS}, or give ${keys.flat().join(' and ') || '`pgbouncer`'} the key \`connections: ${fittingLimit(spec, group)}\``
       : [];
   });

@@ -43,7 +43,9 @@ export const GROUP: Omit<GroupSpec, 'name' | 'volume' | 'settings' | 'members'> 
   router: null,
 };
 
-export const ROUTER: Required<Omit<RouterSettings, 'isFitted'>> = {
+export const ROUTER: Required<
+  Omit<RouterSettings, 'isFitted' | 'idleMs' | 'limits' | 'certificate'>
+> = {
   hosts: null,
   ports: { rw: null, ro: null, split: null },
   consistency: 'session',

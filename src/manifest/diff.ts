@@ -2,6 +2,7 @@
  * Compares the cluster in force with a manifest, and finds changes that are impossible in a running
  * cluster.
  */
+import { pgBouncerFields, portText, routerFields } from './diff-routers.ts';
 import type {
   ClusterSpec,
   CoordinatorSpec,
@@ -461,19 +462,8 @@ const freeFields = ({
   'backup.verify.database': backup?.verify?.database ?? 'default',
   pg_hba: listText(g.hba),
   pg_ident: listText(g.ident),
-  'router.hosts': router ? (router.hosts?.join(', ') ?? 'all') : 'none',
-  ...(router && {
-    'router.rw': portText(router.ports.rw),
-    'router.ro': portText(router.ports.ro),
-    'router.split': portText(router.ports.split),
-    'router.consistency': router.consistency,
-    'router.workers': String(router.workers ?? 1),
-    'router.connections': String(router.connections),
-    'router.clients': String(router.clients),
-    'router.wait': formatDuration(router.waitMs),
-    'router.max_lag': formatDuration(router.maxLagMs),
-    'router.drain': formatDuration(router.drainMs),
-  }),
+  ...routerFields(router),
+  ...pgBouncerFields(g.pgbouncer),
 });
 
 const formatRetention = (keep: Retention): string =>
@@ -481,8 +471,6 @@ const formatRetention = (keep: Retention): string =>
     .flatMap(([rule, count]) => (count === 0 ? [] : [`${rule} ${count}`]))
     .sort()
     .join(', ');
-
-const portText = (port: number | null | undefined): string => String(port ?? 'automatic');
 
 function settingChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[] {
   const names = [...new Set([...Object.keys(b.settings), ...Object.keys(a.settings)])];

@@ -18,6 +18,8 @@ import type {
   LogSettings,
   MemberSpec,
   Packing,
+  PgBouncerSettings,
+  RouterLimit,
   RouterSettings,
   Storage,
   VolumeSpec,
@@ -180,7 +182,10 @@ function group(name: string, value: Mapping, onlyHost: string, baseDir: string):
     archive: archived,
     ...(value['backup'] != null && { backup: backup(backups, archived, baseDir) }),
     // A sharded group has a router by default, because the router serves as its coordinator.
-    router: router(value['router'] ?? value['sharding'] !== undefined),
+    router: router(value['router'] ?? value['sharding'] !== undefined, baseDir),
+    ...(Boolean(value['pgbouncer']) && {
+      pgbouncer: pgBouncer(mapping(value['pgbouncer']), baseDir),
+    }),
     members: each(value['members'], (member, v) => memberOf(member, v, onlyHost, baseDir)),
   };
 }
@@ -296,10 +301,13 @@ function backup(value: Mapping, archived: ArchiveSettings | null, baseDir: strin
   };
 }
 
-function router(value: unknown): RouterSettings | null {
+function router(value: unknown, baseDir: string): RouterSettings | null {
   if (value === undefined || value === null || value === false) return GROUP.router ?? null;
   const full = mapping(value);
   const port = (key: string): number | null => number(full[key]) ?? null;
+  const limits = (['role', 'database'] as const).flatMap((kind) =>
+    Object.entries(mapping(full[`${kind}s`])).map(([name, one]) => limit(kind, name, mapping(one))),
+  );
   return {
     hosts: strings(full['hosts']),
     ports: { rw: port('rw'), ro: port('ro'), split: port('split') },
@@ -313,6 +321,45 @@ function router(value: unknown): RouterSettings | null {
     waitMs: duration(full['wait']) ?? ROUTER.waitMs,
     maxLagMs: duration(full['max_lag']) ?? ROUTER.maxLagMs,
     drainMs: duration(full['drain']) ?? ROUTER.drainMs,
+    ...idleTimeout(full),
+    ...(limits.length > 0 && { limits }),
+    ...certificate(full, baseDir),
+  };
+}
+
+function limit(kind: RouterLimit['kind'], name: string, full: Mapping): RouterLimit {
+  const [clients, connections] = [number(full['clients']), number(full['connections'])];
+  return {
+    kind,
+    name,
+    ...(clients !== undefined && { clients }),
+    ...(connections !== undefined && { connections }),
+    ...idleTimeout(full),
+  };
+}
+
+function idleTimeout(full: Mapping): { idleMs?: number } {
+  const idleMs = duration(full['idle_timeout']);
+  return idleMs === null ? {} : { idleMs };
+}
+
+function certificate(full: Mapping, baseDir: string): Pick<RouterSettings, 'certificate'> {
+  const [cert, key] = [text(full['ssl_cert_file']), text(full['ssl_key_file'])];
+  if (cert === undefined || key === undefined) return {};
+  return { certificate: { cert: resolve(baseDir, cert), key: resolve(baseDir, key) } };
+}
+
+function pgBouncer(full: Mapping, baseDir: string): PgBouncerSettings {
+  return {
+    hosts: strings(full['hosts']),
+    port: number(full['port']) ?? null,
+    mode: full['mode'] === 'session' ? 'session' : 'transaction',
+    connections: number(full['connections']) ?? null,
+    clients: number(full['clients']) ?? ROUTER.clients,
+    waitMs: duration(full['wait']) ?? ROUTER.waitMs,
+    drainMs: duration(full['drain']) ?? ROUTER.drainMs,
+    settings: each(full['settings'], (_, one) => String(typeof one === 'boolean' ? +one : one)),
+    ...certificate(full, baseDir),
   };
 }
 
@@ -324,7 +371,7 @@ function shardingOf(
   if (gtm['sharding'] === undefined) return {};
   const value = mapping(gtm['sharding']);
   // By default, a coordinator runs on each host that the `router` settings select.
-  const routers = router(gtm['router']) ?? ROUTER;
+  const routers = router(gtm['router'], '/') ?? ROUTER;
   const byDefault = hostsOf(hosts, routers).map(({ name }, i) => [
     `co${i + 1}`,
     { host: name, port: routers.ports.rw },

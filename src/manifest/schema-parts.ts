@@ -44,6 +44,13 @@ const portError = (issue: { input?: unknown }): string =>
 export const integer = (least: number, most: number, error: string | typeof portError) =>
   z.number({ error }).int({ error }).min(least, { error }).max(most, { error });
 
+export const count = (most: number, standard: number, of: string) =>
+  integer(1, most, `a number from 1 to ${most}`).describe(`${of} Default ${standard}.`).optional();
+
+export const hostList = z
+  .array(name('host'), { error: 'a list of hosts: `[h1, h2]`' })
+  .min(1, { error: 'at least one host' });
+
 export const port = (of: string) => integer(PRIVILEGED_PORTS, 65535, portError).describe(of);
 
 /** A mapping that can also be written as the single value `short`. */

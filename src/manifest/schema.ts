@@ -5,13 +5,16 @@
  */
 import { isIP } from 'node:net';
 import * as z from 'zod';
-import { ARCHIVE, ENGINE, GROUP, LOGS, MEMBER, VOLUME, ROUTER } from './defaults.ts';
+import { ARCHIVE, ENGINE, GROUP, LOGS, MEMBER, VOLUME } from './defaults.ts';
 import { NAME, SETTING_NAME } from './names.ts';
 import { Notify } from './notify.ts';
 import { Backup } from './schema-backup.ts';
+import { PgBouncer, Router } from './schema-routers.ts';
 import {
   bytes,
+  count,
   duration,
+  hostList,
   HOUR,
   integer,
   mapping,
@@ -258,10 +261,6 @@ const Logger = mapping('a mapping: `{ keep: 1GB, limit: 8GB }`', {
   ),
 });
 
-const hostList = z
-  .array(name('host'), { error: 'a list of hosts: `[h1, h2]`' })
-  .min(1, { error: 'at least one host' });
-
 const repository = path(
   'a folder, or `s3://BUCKET/PREFIX`',
   'The repository: s3://BUCKET/PREFIX, or a folder (absolute or relative to the manifest) that all archiving hosts share, such as a network mount.',
@@ -285,64 +284,6 @@ const Archive = shortOrMapping(repository, 'a repository, or `{ to, source, flus
   hosts: hostList
     .describe('The hosts that may archive. Default: every host with a member of the group.')
     .optional(),
-});
-
-const count = (most: number, standard: number, of: string) =>
-  integer(1, most, `a number from 1 to ${most}`).describe(`${of} Default ${standard}.`).optional();
-
-const routerPort = (of: string) =>
-  port(
-    `${of} The same on all hosts. Default: a free port, chosen when the router is created.`,
-  ).optional();
-
-const routerForm = '`true`, or a mapping such as `{ rw: 6432 }`';
-const Router = shortOrMapping(z.boolean({ error: routerForm }), routerForm, {
-  hosts: hostList
-    .describe(
-      'The hosts that run a router. Default: every host, or the first one of those that share an address.',
-    )
-    .optional(),
-  rw: routerPort('The port for reading and writing.'),
-  ro: routerPort('The port for reading only, from replicas.'),
-  split: routerPort(
-    'The port at which the router divides statements: reads to replicas, all others to the primary.',
-  ),
-  consistency: z
-    .enum(['session', 'global', 'eventual'], { error: 'a kind of consistency' })
-    .describe(
-      `What reads on replicas see through \`split\`. session: the session's own writes. global: every commit that was acknowledged to anybody before. eventual: some earlier state. Default ${ROUTER.consistency}.`,
-    )
-    .optional(),
-  workers: count(
-    16,
-    ROUTER.workers,
-    'How many processes of a router or coordinator serve clients.',
-  ),
-  connections: count(
-    10_000,
-    ROUTER.connections,
-    'How many connections a router opens to one member at most.',
-  ),
-  clients: count(100_000, ROUTER.clients, 'How many clients one port of a router accepts at most.'),
-  wait: duration(
-    0,
-    HOUR,
-    ROUTER.waitMs,
-    'How long a statement waits for a server, such as during a failover.',
-  ),
-  max_lag: duration(
-    0,
-    24 * HOUR,
-    ROUTER.maxLagMs,
-    'A replica that is further behind gets no reads.',
-  ),
-  // At most 30 s: a switchover step times out after a minute, and must also run a checkpoint.
-  drain: duration(
-    0,
-    30_000,
-    ROUTER.drainMs,
-    'A switchover lets statements finish that need less than this.',
-  ),
 });
 
 const memoryForm = `\`auto\`, or a size of at least ${formatSize(LEAST_MEMORY)} with its unit: \`16GB\``;
@@ -491,6 +432,11 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
   router: Router.nullable()
     .describe(
       'One address for clients, which stays the same when the primary changes. `true` takes all defaults. Default: no router.',
+    )
+    .optional(),
+  pgbouncer: PgBouncer.nullable()
+    .describe(
+      "The system's PgBouncer in front of the primary, on each host. `true` takes all defaults. Default: none.",
     )
     .optional(),
   sharding: mapping('`{ datanodes: [dn1, dn2] }`', {

@@ -121,7 +121,7 @@ export type ArchiveStatus = TypeOf<typeof archiveStatus>;
 
 /** A group's router on one host. */
 const routerStatus = object({
-  /** The name of a coordinator. Other routers have none. */
+  /** The name of a coordinator, or `pgbouncer`. Other routers have none. */
   name: optional(text),
   host: text,
   address: text,
@@ -136,7 +136,12 @@ const routerStatus = object({
 export type RouterStatus = TypeOf<typeof routerStatus>;
 
 /** Connection URIs with all hosts, without user and password. */
-const endpoints = object({ rw: textOrNull, ro: textOrNull, split: textOrNull });
+const endpoints = object({
+  rw: textOrNull,
+  ro: textOrNull,
+  split: textOrNull,
+  pgbouncer: optional(text),
+});
 export type Endpoints = TypeOf<typeof endpoints>;
 
 const memberStatus = object({
@@ -221,6 +226,12 @@ const groupStatus = object({
   oldestXmin: optional(described(xminHolder, 'what holds back vacuum on the primary the most')),
   /** Empty if the manifest asks for no router. */
   routers: list(routerStatus),
+  pgbouncers: optional(
+    described(
+      list(routerStatus),
+      'one on each host, with its port as `rw`; absent if there are none',
+    ),
+  ),
   /** Present if the group is a gtm. Its routers are then the coordinators. */
   sharding: optional(object({ datanodes: texts })),
   endpoints,

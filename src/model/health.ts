@@ -219,6 +219,11 @@ export const REASONS = {
     (host, { certificate, expires }: With<'certificate' | 'expires'>) =>
       `${certificate} on ${host} is valid only until ${expires}`,
   ],
+  'certificate-refused': [
+    'notice',
+    (host, { why }: With<'why'>) =>
+      `on ${host}, clients still get the former certificate, because ${why}`,
+  ],
   'link-cut': [
     'notice',
     (host, { other, via }: With<'other' | 'via'>) =>

@@ -61,7 +61,7 @@ export const RUNBOOKS = {
   'a-port-is-closed': ['router-closed', 'port-closed', 'name-problem', 'descriptors-used-up'],
   'the-other-site-does-not-answer': ['peer-silent'],
   'a-clock-is-wrong': ['clock-differs'],
-  'a-certificate-expires': ['certificate-expiring'],
+  'a-certificate-expires': ['certificate-expiring', 'certificate-refused'],
   'a-change-does-not-end': ['change-stuck'],
 } as const satisfies Record<string, readonly (ReasonCode | (string & {}))[]>;
 

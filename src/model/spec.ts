@@ -192,6 +192,21 @@ export type BackupSettings = TypeOf<typeof backupSettings>;
 
 export const routerPorts = object({ rw: numberOrNull, ro: numberOrNull, split: numberOrNull });
 
+/** What one router allows a role, or the clients of a database. */
+export const routerLimit = object({
+  kind: oneOf('role', 'database'),
+  name: text,
+  clients: optional(number),
+  /** The connections to one member. */
+  connections: optional(number),
+  idleMs: optional(number),
+});
+export type RouterLimit = TypeOf<typeof routerLimit>;
+
+/** The files of a certificate of the user's, which have the same paths on all hosts. */
+export const certificateFiles = object({ cert: text, key: text });
+export type CertificateFiles = TypeOf<typeof certificateFiles>;
+
 /** The addresses at which routers accept a group's clients. */
 const routerSettings = object({
   /** The hosts that run a router; null: one on each address that the cluster's hosts have. */
@@ -214,8 +229,29 @@ const routerSettings = object({
   maxLagMs: number,
   /** How long a switchover waits for running statements to finish, in milliseconds. */
   drainMs: number,
+  /** A client is disconnected after this time outside a transaction. Absent or 0: never. */
+  idleMs: optional(number),
+  limits: optional(list(routerLimit)),
+  /** Absent if the routers present the cluster's certificate. */
+  certificate: optional(certificateFiles),
 });
 export type RouterSettings = TypeOf<typeof routerSettings>;
+
+/** The system's PgBouncer in front of a group's primary. Most fields are as in RouterSettings. */
+const pgBouncerSettings = object({
+  hosts: nullable(texts),
+  port: numberOrNull,
+  mode: oneOf('transaction', 'session'),
+  /** Null for a share of max_connections. */
+  connections: numberOrNull,
+  clients: number,
+  waitMs: number,
+  drainMs: number,
+  /** Further lines of the section [pgbouncer]. */
+  settings: map(text),
+  certificate: optional(certificateFiles),
+});
+export type PgBouncerSettings = TypeOf<typeof pgBouncerSettings>;
 
 /** Read-write, read-only, and reads divided among the replicas. */
 export type RouterEndpoint = keyof TypeOf<typeof routerPorts>;
@@ -330,6 +366,7 @@ export const groupSpec = object({
   backup: optional(backupSettings),
   /** Null, or absent in an older document: the group has no router. */
   router: optional(nullable(routerSettings)),
+  pgbouncer: optional(pgBouncerSettings),
   /** The group is the gtm of a sharded cluster, and its routers are coordinators. */
   sharding: optional(shardingSettings),
   /** Set if a gtm lists the group among its datanodes. */

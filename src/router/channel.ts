@@ -47,7 +47,10 @@ export type WorkerCalls = {
 export type SupervisorCalls = {
   /** Counts a new client. Returns false if the endpoint has reached its limit of clients. */
   enter(endpoint: Endpoint): boolean;
-  leave(endpoint: Endpoint): void;
+  /** Likewise for another limit. A supervisor of an earlier release does not know this call. */
+  enterUnder(limit: { key: string; limit: number }): boolean;
+  /** @param key an endpoint, or that of enterUnder() */
+  leave(key: string): void;
   /** Gives the supervisor a descriptor of a borrowed port, for Port.pause(). */
   keep(loan: number, spare: PortHandle): void;
   cancel(key: string): Promise<void>;

@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import type { CancelKeys } from '../wire/cancel.ts';
 import { forwardMessages, type DetachedSocket } from '../wire/forward.ts';
-import { ClientError, ServerConnection } from '../wire/server.ts';
+import { ServerConnection } from '../wire/server.ts';
 import {
   ADMIN_DATABASE,
   administer,
@@ -20,6 +20,7 @@ import { serverErrorOf, TERMINATED, type Farewell } from './client-errors.ts';
 import type { ClientLogin } from './login/login.ts';
 import type { Logins } from './login/logins.ts';
 import { Meter, newTotals, type Totals } from './session/meter.ts';
+import type { ClientLimits } from './login/client-limits.ts';
 import type { Seats } from './login/seats.ts';
 import { NO_ROOM, type DedicatedConnection } from './servers/servers.ts';
 import { destroyIfLost } from '../wire/keepalive.ts';
@@ -70,6 +71,7 @@ export interface ListenerOptions {
   /** The cancel keys issued to this worker's clients. */
   cancelKeys: CancelKeys;
   seats: Pick<Seats, 'enter' | 'leave'>;
+  limits: ClientLimits;
   /** Passes a cancel request to all workers. */
   workers: Pick<CancelKeys, 'cancel'>;
   /** What the commands in the database `pgorbit` act on. */
@@ -77,6 +79,10 @@ export interface ListenerOptions {
 }
 
 const CLOSING_MS = 50;
+const IDLE: Farewell = {
+  code: '57P05',
+  message: 'terminating connection due to idle-session timeout',
+};
 /** What psql and drivers need to know about the server before they send a command. */
 const ADMIN_PARAMETERS = {
   server_version: '15.0 (pgorbit)',
@@ -187,6 +193,15 @@ export class Listener {
       if (backends.length > 0) destroyIfLost(socket);
   }
 
+  endIdleSessions(): void {
+    const { limits } = this.#options;
+    if (!limits.config.idleMs && limits.config.limits === undefined) return;
+    for (const [session, { login }] of this.#sessions) {
+      const idleMs = limits.idleMsOf(login);
+      if (idleMs > 0 && session.meter.idleMs >= idleMs) session.endWhenAtRest(IDLE);
+    }
+  }
+
   accept(socket: Socket): void {
     this.#sockets.add(socket);
     this.#others.add(socket);
@@ -221,7 +236,7 @@ export class Listener {
   }
 
   async #begin(client: ServerConnection, login: ClientLogin, socket: Socket): Promise<void> {
-    const { seats, cancelKeys, administered, sessions } = this.#options;
+    const { seats, limits, cancelKeys, administered, sessions } = this.#options;
     const { user, database, facts } = login;
     const { isSuperuser } = facts;
     // For a member of pg_monitor, a real database of that name comes first, unless it is the agent.
@@ -230,12 +245,16 @@ export class Listener {
       await client.welcome(ADMIN_PARAMETERS);
       return administer(client, administered, isSuperuser);
     }
-    if (!(await seats.enter())) throw new ClientError('53300', 'sorry, too many clients already');
-    if (socket.destroyed) return seats.leave();
-    socket.on('close', () => seats.leave());
+    const atClose = (leave: () => void): unknown =>
+      socket.destroyed ? leave() : socket.on('close', leave);
+    const hasSeat = await seats.enter();
+    if (hasSeat) atClose(() => seats.leave());
+    const isCheck = login.startup['application_name'] === CHECK_APPLICATION && facts.monitors;
+    // The clients of a database do not lock the agent out.
+    atClose(await limits.enter(isCheck ? { user, database: '' } : login, !hasSeat));
+    if (socket.destroyed) return;
     if ('replication' in login.startup) return this.#replicate(client, login);
-    if (login.startup['application_name'] === CHECK_APPLICATION && facts.monitors)
-      return this.#check(client, login);
+    if (isCheck) return this.#check(client, login);
     this.#opening.set(login, performance.now());
     const accepted = await sessions.open(login).finally(() => this.#opening.delete(login));
     login.hasBegun = true;

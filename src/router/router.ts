@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import { Lifecycle } from '../system/lifecycle.ts';
 import { PEER_CHECK_MS } from '../system/tcp.ts';
-import type { Account } from '../model/spec.ts';
+import type { Account, CertificateFiles, PgBouncerSettings, RouterLimit } from '../model/spec.ts';
 import { TopologyFollower } from '../topology/follow.ts';
 import { READABLE_STATES, type GroupTopology, type MemberTopology } from '../topology/topology.ts';
 import { CancelKeys } from '../wire/cancel.ts';
@@ -14,6 +14,7 @@ import { tablesOf, type Table } from './admin-tables.ts';
 import type { Consistency, Endpoint } from './session/backends.ts';
 import type { Channel, SupervisorCalls, WorkerStart } from './channel.ts';
 import { Listener, type Sessions } from './listener.ts';
+import { ClientLimits } from './login/client-limits.ts';
 import { Logins } from './login/logins.ts';
 import type { Servers, ServerAddress, ServersOptions, Topology } from './servers/servers.ts';
 import { Seats } from './login/seats.ts';
@@ -45,6 +46,21 @@ export interface RouterConfig {
   consistency: Consistency;
   /** The key and certificate in PEM format; null if clients can't use TLS. */
   tls: { key: string; cert: string } | null;
+  /** The files of the user's own certificate, and what the agent has last accepted of them. */
+  certificate?: CertificateFiles;
+  ownTls?: { key: string; cert: string };
+  /** As in RouterSettings. */
+  limits?: RouterLimit[];
+  idleMs?: number;
+  /** Set if PgBouncer serves the clients (members/pgbouncer). `hba` is then in its syntax. */
+  pgbouncer?: Pick<PgBouncerSettings, 'mode' | 'settings'> & {
+    /** Whether a rule may keep it from the Unix socket of a primary on its host. */
+    avoidsSocket: boolean;
+    /** Whether the servers have rules that ask for TLS, or for its certificate. */
+    prefersTls: boolean;
+    /** The role that must not log in. */
+    replicationUser: string;
+  };
   /** Refuses clients without TLS. */
   requireTls: boolean;
   /** The manifest's rules for pg_hba.conf. */
@@ -93,6 +109,7 @@ export class Router {
   readonly #service: Service;
   readonly #logins: Logins;
   readonly #ways: Ways;
+  readonly #limits: ClientLimits;
   readonly #listeners = new Map<Endpoint, Listener>();
   readonly #life: Lifecycle;
   #answersChecks: boolean;
@@ -124,11 +141,21 @@ export class Router {
       uninformedMs: () => follower.uninformedMs,
     });
     this.#life.every(LOOK_MS, 'looking for the primary', () => outage.look());
+    this.#life.every(LOOK_MS, 'looking for idle clients', () => {
+      for (const listener of this.#listeners.values()) listener.endIdleSessions();
+    });
     this.#ways = new Ways(
       config.ways,
       (member) => service.all.flatMap((one) => one.addressOf(member) ?? [])[0],
     );
     this.#logins = loginsOf(config, servers, this.#ways);
+    const leave = (key: string): void =>
+      this.#life.run('counting clients', () => supervisor.call('leave', key));
+    this.#limits = new ClientLimits({
+      enter: (key, limit) => supervisor.call('enterUnder', { key, limit }),
+      leave,
+    });
+    this.#applyChangeable();
     const administered = administeredBy(supervisor, config);
     for (const { endpoint } of config.endpoints)
       this.#listeners.set(
@@ -142,8 +169,9 @@ export class Router {
           cancelKeys: this.cancelKeys,
           seats: new Seats(
             () => supervisor.call('enter', endpoint),
-            () => this.#life.run('counting clients', () => supervisor.call('leave', endpoint)),
+            () => leave(endpoint),
           ),
+          limits: this.#limits,
           workers: {
             cancel: async (key) => {
               if (key.length <= KEY_BYTES) await supervisor.call('cancel', key.toString('base64'));
@@ -163,12 +191,23 @@ export class Router {
   }
 
   useTls(tls: RouterConfig['tls']): void {
-    this.#logins.useTls(tls ?? undefined);
+    const { ownTls } = this.#config;
+    this.#logins.useTls({
+      tls: ownTls ?? tls ?? undefined,
+      clusterTls: ownTls && (tls ?? undefined),
+    });
+  }
+
+  #applyChangeable(): void {
+    const { tls, limits = [], workers } = this.#config;
+    this.useTls(tls);
+    this.#limits.config = this.#config;
+    this.servers.useLimits(limits, workers);
   }
 
   configure(config: RouterConfig): void {
     this.#config = config;
-    this.useTls(config.tls);
+    this.#applyChangeable();
     this.#ways.config = config.ways;
     this.#answersChecks = config.monitoring === true;
     this.#service.configure?.(config);
@@ -244,12 +283,11 @@ function administeredBy(supervisor: Channel<SupervisorCalls>, config: RouterConf
 }
 
 function loginsOf(config: RouterConfig, servers: Servers, ways: Ways): Logins {
-  const { hba, tls, requireTls, remoteTls, loginKey, endpoints } = config;
+  const { hba, requireTls, remoteTls, loginKey, endpoints } = config;
   return new Logins({
     servers,
     ways,
     access: new AccessRules(hba, servers),
-    tls: tls ?? undefined,
     requireTls,
     remoteTls: remoteTls ?? undefined,
     tunnels:

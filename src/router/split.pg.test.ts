@@ -64,6 +64,18 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     await expect.poll(() => value(client, sql)).toBe(onReplica());
   };
 
+  it('does not repeat a read whose process an administrator has terminated', async () => {
+    const client = await connect();
+    const read = (rows: number) =>
+      `select ${where} from generate_series(1, ${rows}) a, generate_series(1, ${rows}) b order by a + b limit 1`;
+    await settled(client, read(1));
+    const running = failure(client.query(read(100_000)));
+    const terminate = `select count(pg_terminate_backend(pid)) from pg_stat_activity where usename = 'ann' and state = 'active'`;
+    await expect.poll(() => replica.value(terminate)).toBe('1');
+    expect(await running).toBe('57014');
+    expect(await value(client, read(1))).toBe(onReplica());
+  });
+
   it('sends read-only statements to a replica, and all others to the primary', async () => {
     const client = await connect();
     await settled(client, `select ${where}`);

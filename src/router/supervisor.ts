@@ -17,7 +17,6 @@ import { stopCompanion } from '../system/companion.ts';
 import { Bell, Lifecycle, sleep } from '../system/lifecycle.ts';
 import { isAlive, type ProcessId } from '../system/proc.ts';
 import { Channel, type SupervisorCalls, type WorkerCalls } from './channel.ts';
-import type { Endpoint } from './session/backends.ts';
 import type { RouterConfig } from './router.ts';
 import { addressOf, Port } from './port.ts';
 
@@ -33,7 +32,8 @@ interface Worker {
   channel: Channel<WorkerCalls>;
   /** Aborts when the process has ended. */
   ended: AbortSignal;
-  clients: Map<Endpoint, number>;
+  /** By endpoint, and by the keys of other limits. */
+  clients: Map<string, number>;
   borrows: boolean;
   /** The ports that it has borrowed, by the numbers of the loans. */
   loans: Map<number, Port>;
@@ -61,6 +61,10 @@ function sharesOf({ connections, workers }: RouterConfig): number[] {
 const fixed = (config: RouterConfig): object => ({
   ...config,
   tls: null,
+  ownTls: null,
+  certificate: null,
+  limits: null,
+  idleMs: null,
   ways: null,
   isShared: null,
   monitoring: null,
@@ -114,8 +118,8 @@ export class Supervisor {
   }
 
   /**
-   * Reads the configuration. If more than the certificate or a coordinator's view of the other nodes
-   * has changed, or with `restart`, new workers replace the current ones. After an error
+   * Reads the configuration. If more than the certificates, the limits of roles and databases or a
+   * coordinator's view of the other nodes has changed, or with `restart`, new workers replace the current ones. After an error
    * everything continues as before.
    * @throws `port-in-use`, and `operation-failed` if a worker does not start
    */
@@ -254,7 +258,7 @@ export class Supervisor {
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
     });
     const ended = new AbortController();
-    const clients = new Map<Endpoint, number>();
+    const clients = new Map<string, number>();
     const loans = new Map<number, Port>();
     const channel = new Channel<WorkerCalls>(child, this.#callsOf({ clients, loans }));
     const worker: Worker = { child, channel, clients, loans, borrows: false, ended: ended.signal };
@@ -277,16 +281,18 @@ export class Supervisor {
   }
 
   #callsOf({ clients, loans }: Pick<Worker, 'clients' | 'loans'>): SupervisorCalls {
+    const enterUnder: SupervisorCalls['enterUnder'] = ({ key, limit }) => {
+      let all = 0;
+      for (const worker of this.#workers) all += worker.clients.get(key) ?? 0;
+      if (all >= limit) return false;
+      clients.set(key, (clients.get(key) ?? 0) + 1);
+      return true;
+    };
     return {
       keep: (loan, spare) => (loans.has(loan) ? loans.get(loan)!.pause(spare) : spare.close()),
-      enter: (endpoint) => {
-        let all = 0;
-        for (const worker of this.#workers) all += worker.clients.get(endpoint) ?? 0;
-        if (all >= this.#config!.clients) return false;
-        clients.set(endpoint, (clients.get(endpoint) ?? 0) + 1);
-        return true;
-      },
-      leave: (endpoint) => void clients.set(endpoint, clients.get(endpoint)! - 1),
+      enter: (key) => enterUnder({ key, limit: this.#config!.clients }),
+      enterUnder,
+      leave: (key) => void clients.set(key, clients.get(key)! - 1),
       cancel: async (key) => {
         await this.#askAll(({ channel }) => channel.call('cancel', key));
       },

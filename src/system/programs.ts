@@ -23,6 +23,7 @@ export const AGENTS_PROGRAMS = [
   'console',
   'router',
   'router-worker',
+  'pgbouncer',
   'sharding',
 ] as const;
 

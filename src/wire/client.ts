@@ -36,6 +36,8 @@ export interface ConnectOptions {
   /** Accept a server that asks for the password in another way than SCRAM, or not at all. */
   anyMethod?: boolean | undefined;
   applicationName: string;
+  /** The minor version of the protocol; by default the newest. PgBouncer 1.18 needs 0. */
+  minor?: number | undefined;
   /** Additional startup parameters, such as `database`. */
   parameters?: Record<string, string>;
   /** With these options, TLS is required. Without them `remoteTls` decides. */
@@ -244,7 +246,10 @@ export class ClientConnection {
   async #authenticate(parameters: Record<string, string>): Promise<void> {
     const options = this.#options;
     this.write(
-      startup({ user: options.user, application_name: options.applicationName, ...parameters }),
+      startup(
+        { user: options.user, application_name: options.applicationName, ...parameters },
+        options.minor,
+      ),
     );
     let scram: ScramClient | null = null;
     let proven = options.keys === undefined && (options.password ?? '') === '';

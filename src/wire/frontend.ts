@@ -51,9 +51,9 @@ export const cancelRequest = (key: Buffer): Buffer =>
 export const tunnelRequest = (request: Buffer): Buffer =>
   Buffer.concat([int32(8 + request.length), int32(TUNNEL_REQUEST), request]);
 
-export function startup(parameters: Record<string, string>): Buffer {
+export function startup(parameters: Record<string, string>, minor = PROTOCOL_MINOR): Buffer {
   const body = Buffer.concat([
-    int32(protocolVersion(PROTOCOL_MINOR)),
+    int32(protocolVersion(minor)),
     ...Object.entries(parameters).flatMap(([name, value]) => [cstring(name), cstring(value)]),
     Buffer.from([0]),
   ]);

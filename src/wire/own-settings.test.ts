@@ -17,6 +17,7 @@ const NOT_OWN = {
   'common/checks/trial-login.ts': 'it tries the settings that clients get',
   'engine/undo/dump.ts': 'the sessions of pg_dump and pg_restore, with the settings of session.ts',
   'engine/upgrade/relay.ts': 'the sessions of pg_upgrade and pg_dump, which bring these settings',
+  'members/pgbouncer/pgbouncer.ts': 'talks to PgBouncer itself',
   'members/router/runner.ts': 'talks to the router itself',
   'router/login/login.ts': "opens a client's server connections",
   'router/login/ways.ts': "the sessions of a router's clients",

@@ -15,6 +15,9 @@ export type RemoteTls = ({ ca: string } | { rejectUnauthorized: false }) & {
   key?: string;
 };
 
+/** The server name for which a router presents the cluster's certificate, even if it has another. */
+export const CLUSTER_NAME = 'pgorbit.invalid';
+
 /** Whether `host` is the directory of a Unix socket or a loopback address. */
 export const isLocal = (host: string): boolean =>
   host.startsWith('/') ||

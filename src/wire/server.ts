@@ -29,12 +29,15 @@ import { PROTOCOL_MINOR, parseSaslInitial, parseStartup, protocolVersion } from 
 import { SCRAM_SHA_256, ScramServer, type ScramKeys, type Verifiers } from './scram.ts';
 import { keepAlive } from './keepalive.ts';
 import { readFrom, writerOf } from './direct-io.ts';
+import { CLUSTER_NAME } from './remote-tls.ts';
 
 export interface ServerAuth {
   /** The password verifiers by user; null accepts all users without a password. */
   users: Verifiers | null;
   /** Enables TLS. If it is missing, an SSLRequest is answered with 'N'. */
   tls?: SecureContextOptions | undefined;
+  /** Takes the place of `tls` for a client that asks for the server name CLUSTER_NAME. */
+  clusterTls?: SecureContextOptions | undefined;
   /** Refuses connections without TLS. */
   requireTls?: boolean;
   /**
@@ -171,11 +174,12 @@ export class ServerConnection {
     }
     if (auth.tls !== undefined && first === TLS_HANDSHAKE) {
       this.#socket.pause().unshift(this.#splitter.drain());
-      if ((await this.#encrypt(auth.tls)).alpnProtocol !== ALPN)
+      if ((await this.#encrypt(auth)).alpnProtocol !== ALPN)
         throw new ClientError('08P01', `a direct TLS connection needs the ALPN protocol "${ALPN}"`);
     }
     for (;;) {
-      const packet = await this.next();
+      // PostgreSQL closes the connection silently if this packet has an invalid length.
+      const packet = await this.next().catch(() => null);
       if (packet === null) return null;
       const parsed = parseStartup(packet.payload);
       if (parsed.kind === 'cancel') {
@@ -194,7 +198,7 @@ export class ServerConnection {
         // middle (CVE-2021-23214).
         if (this.#splitter.drain().length > 0) throw malformed('data before TLS was agreed on');
         this.#socket.write('S');
-        await this.#encrypt(auth.tls);
+        await this.#encrypt(auth);
       } else if (parsed.kind === 'ssl' || parsed.kind === 'gssenc') {
         this.#splitter.expectUntyped();
         await this.write(Buffer.from('N'));
@@ -338,10 +342,14 @@ export class ServerConnection {
     return head;
   }
 
-  async #encrypt(options: SecureContextOptions): Promise<TLSSocket> {
+  async #encrypt({ tls, clusterTls }: ServerAuth): Promise<TLSSocket> {
     const secure = new TLSSocket(this.#socket.removeAllListeners('data'), {
       isServer: true,
-      secureContext: contextOf(options),
+      secureContext: contextOf(tls!),
+      ...(clusterTls && {
+        SNICallback: (name, use) =>
+          use(null, name === CLUSTER_NAME ? contextOf(clusterTls) : undefined),
+      }),
       ALPNProtocols: [ALPN],
     });
     this.#socket = secure;

@@ -90,6 +90,7 @@ const sparse = (): object => ({
       members: { main: { role: 'primary' }, other: {} },
     },
     dn1: { storage: 'local', members: { d1: 'primary' } },
+    pooled: { storage: 'local', pgbouncer: {}, members: { p1: 'primary' } },
   },
 });
 
@@ -99,6 +100,7 @@ function specWith(values: Record<string, string>): ClusterSpec {
   for (const [name, value] of Object.entries(values)) {
     const path = name
       .replace('members.NAME', 'members.other')
+      .replace('NAME.pgbouncer', 'pooled.pgbouncer')
       .replaceAll('NAME', 'main')
       .split('.');
     const last = path.pop()!;
@@ -188,6 +190,7 @@ describe('the defaults', () => {
       'hosts.NAME.port': ports.FIRST_AGENT_PORT,
       'hosts.NAME.metrics_port': ports.FIRST_METRICS_PORT,
       'groups.NAME.router.rw': ports.FIRST_ROUTER_PORT,
+      'groups.NAME.pgbouncer.port': ports.FIRST_ROUTER_PORT,
       'groups.NAME.members.NAME.port': ports.FIRST_MEMBER_PORT,
       'groups.NAME.members.NAME.health_port': ports.FIRST_HEALTH_PORT,
     });

@@ -60,6 +60,11 @@ export const releaseSteps = (): Step[] => [
     command: ['node', 'scripts/run.mjs', 'test/debian/main.ts'],
     whyNot: async () => missingProgram('mmdebstrap', 'systemd-nspawn') ?? whyNoLab(),
   },
+  {
+    name: 'pgbouncer',
+    command: ['test/debian/with-pgbouncer.sh', 'npx', 'vitest', 'run', 'test/pgbouncer'],
+    whyNot: async () => missingProgram('mmdebstrap') ?? whyNoLab(),
+  },
   // With Citus installed, the steps `test` and `long` also run the tests of sharding on it.
   {
     name: 'citus-chaos',

@@ -16,6 +16,7 @@ import { choosePorts, type PortWish } from '../../common/checks/ports.ts';
 import { ADMIN } from '../../common/identity/ca.ts';
 import { isSilence } from '../../common/rpc/silence.ts';
 import type { Needs } from '../needs.ts';
+import { changedProxies } from '../../decide/cluster/routers.ts';
 import { newNotifyFiles } from '../../decide/notify/targets.ts';
 
 type Asker = Needs<'home' | 'config' | 'view' | 'clientOf'>;
@@ -62,8 +63,15 @@ export function hostsToCheck(
       ? { host }
       : [],
   );
+  const proxying = changedProxies(before, after).flatMap(({ hosts }) => hosts);
   const notifying = newNotifyFiles(before, after).length > 0 ? Object.keys(after.hosts) : [];
-  return [...new Set([...[...added, ...members, ...stores].map(({ host }) => host), ...notifying])];
+  return [
+    ...new Set([
+      ...[...added, ...members, ...stores].map(({ host }) => host),
+      ...notifying,
+      ...proxying,
+    ]),
+  ];
 }
 
 /**

@@ -4,8 +4,9 @@
  */
 import { isBroken, missing } from '../../decide/cluster/health.ts';
 import { gtmsOf } from '../../decide/cluster/shards.ts';
-import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import { groupTls, remoteTlsOf } from '../../engine/server-tls.ts';
 import { isAway } from '../../engine/sql.ts';
+import { proxiesOf } from '../../decide/cluster/routers.ts';
 import { coordinatorId } from '../../manifest/routers.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { ChangeDocument, ChangePhase, ChangeTask, RunningChange } from '../../model/change.ts';
@@ -224,7 +225,7 @@ async function operate({ agent, document, progress }: Attempt): Promise<ChangeDo
  */
 function lateRouters({ decider, view }: ChangeNeeds, { groups }: StatusDocument): string[] {
   return groups.flatMap((group) =>
-    group.routers.flatMap(({ name, host }) => {
+    proxiesOf(group).flatMap(({ name, host }) => {
       const id = name === undefined ? group.name : coordinatorId(group.name, name);
       const isLate = (decider.router(id, host)?.revision ?? Infinity) < view.cluster!.revision;
       return isLate ? `${name ?? 'the router'} on ${host} is taking over its settings` : [];
@@ -304,7 +305,7 @@ export const serversOf = (agent: ChangeNeeds, { groups }: StatusDocument): Shard
   shardServers(groups, (group) => ({
     ...agent.view.secrets!.agent,
     remoteTls: remoteTlsOf(
-      serverTls(specOf(agent).groups[group]?.settings ?? {}),
+      group in specOf(agent).groups ? groupTls(specOf(agent).groups[group]!) : 'cluster',
       agent.credentials.identity.ca,
     ),
   }));

@@ -22,8 +22,12 @@ export async function expiringCertificates(
 ): Promise<Reason[]> {
   const { host } = config;
   const files = Object.values(view.cluster?.document.spec.groups ?? {}).flatMap(
-    ({ members, settings: { ssl_cert_file: file = '' } }) =>
-      isAbsolute(file) && Object.values(members).some((one) => one.host === host) ? file : [],
+    ({ members, router, pgbouncer, settings: { ssl_cert_file: file = '' } }) => [
+      ...(isAbsolute(file) && Object.values(members).some((one) => one.host === host)
+        ? [file]
+        : []),
+      ...[router, pgbouncer].flatMap((one) => one?.certificate?.cert ?? []),
+    ],
   );
   const { cert, ca } = credentials.identity;
   const all: [name: string, pem: string | undefined][] = [

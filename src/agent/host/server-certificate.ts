@@ -8,6 +8,7 @@ import { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import type { Log } from '../../system/log.ts';
 import { LastResult } from '../../system/same.ts';
+import { hasProxy } from '../../engine/routed-rules.ts';
 import { hasTlsRule, needsCertificate } from '../../engine/server-tls.ts';
 import type { CertificateRequest } from '../../model/agents.ts';
 import type { GroupSpec } from '../../model/spec.ts';
@@ -131,5 +132,4 @@ function fits(cert: string, address: string, ca: string): boolean {
 }
 
 /** Whether the group has a use for a certificate on loopback addresses, too. */
-export const wantsCertificate = (group: GroupSpec): boolean =>
-  group.router != null || hasTlsRule(group);
+export const wantsCertificate = (group: GroupSpec): boolean => hasProxy(group) || hasTlsRule(group);

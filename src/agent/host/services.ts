@@ -30,7 +30,7 @@ import {
 } from './backups.ts';
 import type { ClusterView } from '../documents.ts';
 import { HostBranches, type BranchNeeds } from './branches.ts';
-import { coordinatorId, coordinatorsOf } from '../../manifest/routers.ts';
+import { coordinatorId, coordinatorsOf, PGBOUNCER } from '../../manifest/routers.ts';
 import type { ArchiverFile } from '../../contract/backups.ts';
 import { addressBook } from '../../system/addresses.ts';
 import type { Needs } from '../needs.ts';
@@ -235,18 +235,22 @@ export const servicesOf = (
         },
       }),
   }),
+  /** Also coordinators and PgBouncers. */
   routers: new HostServices<RouterConfig, RouterRunner>({
     view,
     log,
     dir: routersDir(home, cluster, host),
     more: ({ spec }) =>
       Object.values(spec.groups).flatMap((group) =>
-        coordinatorsOf(group).map(({ name }) => coordinatorId(group.name, name)),
+        [...coordinatorsOf(group), ...(group.pgbouncer ? [{ name: PGBOUNCER }] : [])].map(
+          ({ name }) => coordinatorId(group.name, name),
+        ),
       ),
     orders: (group, { cluster: { spec, stopped }, secrets }) =>
       routerConfig({
         spec,
         stopped,
+        isStandbySite: view.groups.get(group.split('.')[0]!)?.record.standbySite === true,
         group,
         host,
         ips: addressBook(),

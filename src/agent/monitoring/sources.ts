@@ -4,13 +4,14 @@
  */
 import { statfs } from '../../system/paths/fs.ts';
 import { SqlSession, type SqlTarget } from '../../engine/sql.ts';
+import { PGBOUNCER } from '../../manifest/routers.ts';
+import { CHECK_DATABASE } from '../../members/pgbouncer/files.ts';
 import type { RouterRunner } from '../../members/router/runner.ts';
 import type { Prepared, RouterRow, RouterTables, Space } from '../../monitoring/metrics/facts.ts';
-import { ADMIN_DATABASE, COLUMNS } from '../../router/index.ts';
+import { ADMIN_DATABASE } from '../../router/index.ts';
 import { sleep } from '../../system/lifecycle.ts';
-import { parseDataRow } from '../../wire/backend.ts';
 import type { ClientConnection } from '../../wire/client.ts';
-import { query } from '../../wire/frontend.ts';
+import { queryRows } from '../../wire/rows.ts';
 
 const PATIENCE_MS = 900;
 
@@ -41,10 +42,14 @@ const askRouter = <T>(
     return ask(connection);
   });
 
+/** PgBouncer also lists its own database, and that of the agent's check. */
+const isOfClients = ({ database, user }: RouterRow): boolean =>
+  database !== CHECK_DATABASE && !(database === PGBOUNCER && (user ?? PGBOUNCER) === PGBOUNCER);
+
 export const tablesOf = (router: Pick<RouterRunner, 'connect'>): Promise<RouterTables | null> =>
   askRouter(router, async (connection) => ({
-    pools: await show(connection, 'POOLS'),
-    stats: await show(connection, 'STATS_TOTALS'),
+    pools: (await show(connection, 'POOLS')).filter(isOfClients),
+    stats: (await show(connection, 'STATS_TOTALS')).filter(isOfClients),
   }));
 
 /** The number of clients by endpoint; empty if the router has not answered. */
@@ -55,18 +60,8 @@ export async function clientsOf(
   return Object.fromEntries((rows ?? []).map((row) => [row['endpoint'], Number(row['clients'])]));
 }
 
-export async function show(connection: ClientConnection, table: string): Promise<RouterRow[]> {
-  connection.write(query(`SHOW ${table}`));
-  const rows: RouterRow[] = [];
-  for (;;) {
-    const { type, payload } = await connection.next();
-    if (type === 'Z') return rows;
-    if (type === 'E') throw new Error(`the router has refused SHOW ${table}`);
-    if (type !== 'D') continue;
-    const values = parseDataRow(payload);
-    rows.push(Object.fromEntries(COLUMNS[table]!.map((name, i) => [name, values[i] ?? null])));
-  }
-}
+export const show = (connection: ClientConnection, table: string): Promise<RouterRow[]> =>
+  queryRows(connection, `SHOW ${table}`);
 
 const PREPARED = `
 select count(*)::int as count, coalesce(extract(epoch from now() - min(prepared)), 0)::float8 as "oldestSeconds"

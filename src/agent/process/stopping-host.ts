@@ -1,4 +1,5 @@
 /** Connects hand-over.ts with the parts of an agent. */
+import { drainMsOf } from '../../manifest/routers.ts';
 import type { Agent } from '../agent.ts';
 import type { StoppingHost } from './hand-over.ts';
 
@@ -19,7 +20,7 @@ export const stoppingHostOf = (agent: Agent): StoppingHost => ({
   announce: () => agent.announceStop(),
   drain: async (signal) => {
     const groups = Object.values(agent.view.cluster!.document.spec.groups);
-    const timeoutMs = Math.max(...groups.map(({ router }) => router?.drainMs ?? 0));
+    const timeoutMs = Math.max(...groups.map(drainMsOf));
     const { routers } = agent.services;
     await routers.stop(false);
     await Promise.all([

@@ -1,4 +1,4 @@
-/** What an agent finds out about machines: its own lack of descriptors, and why others are silent. */
+/** What an agent finds out about machines: the troubles of its own, and why others are silent. */
 import { reason, type Reason } from '../../model/health.ts';
 import { lacksDescriptors } from '../../system/descriptors.ts';
 import { readFile } from '../../system/paths/fs.ts';
@@ -29,10 +29,14 @@ export class Findings {
     for (const { pid } of reportsOf(services).routers ?? [])
       for (const one of pid === null ? [] : await withChildren(pid))
         if (await lacksDescriptors(one)) programs.add('a router');
-    this.notices =
-      programs.size === 0
-        ? []
-        : [reason('descriptors-used-up', config.host, { programs: [...programs].join(', ') })];
+    const refused = services.routers.runners().flatMap((one) => one.certificate.problem ?? []);
+    this.notices = [...new Set(refused)].map((why) =>
+      reason('certificate-refused', config.host, { why }),
+    );
+    if (programs.size > 0)
+      this.notices.push(
+        reason('descriptors-used-up', config.host, { programs: [...programs].join(', ') }),
+      );
     return isShort;
   }
 }

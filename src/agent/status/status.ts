@@ -20,7 +20,13 @@ import { displayName, slotName } from '../../decide/group/goals.ts';
 import { patienceMs } from '../../decide/group/news.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
 import type { ArchiveReport, Follower, MemberReport } from '../../model/report.ts';
-import { coordinatorId, coordinatorsOf, routerHosts } from '../../manifest/routers.ts';
+import {
+  coordinatorId,
+  coordinatorsOf,
+  routerHosts,
+  PGBOUNCER,
+  pgBouncerHosts,
+} from '../../manifest/routers.ts';
 import type { GroupSpec } from '../../model/spec.ts';
 import { lsnDiff, parseLsn } from '../../system/lsn.ts';
 import { readersAmong } from '../../decide/cluster/readers.ts';
@@ -126,11 +132,12 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
   const isAssigned = archiver?.epoch === record?.archive?.epoch;
   const backups = isAssigned && archive !== null ? archiver?.backups : undefined;
   // A router needs pgorbit's roles and views, which the copy of a foreign server lacks.
-  const routers =
-    (input.adoption?.phase ?? 'promoting') === 'promoting' ? routersOf(input, spec) : [];
+  const { routers = [], pgbouncers = [] } =
+    (input.adoption?.phase ?? 'promoting') === 'promoting' ? routersOf(input, spec, record) : {};
+  const [pgbouncer] = byPreference(pgbouncers);
   const found = judgeGroup({
     spec,
-    routers,
+    routers: [...routers, ...pgbouncers],
     archive,
     backups,
     record,
@@ -175,7 +182,13 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     ...(slots.length > 0 && { slots }),
     ...(primary?.activity?.oldestXmin && { oldestXmin: primary.activity.oldestXmin }),
     routers,
-    endpoints: endpointsOf(members, routers),
+    ...(pgbouncer && { pgbouncers }),
+    endpoints: {
+      ...endpointsOf(members, routers),
+      ...(pgbouncer && {
+        pgbouncer: `postgresql://${pgbouncer.address}:${pgbouncer.ports.rw}/postgres`,
+      }),
+    },
     members,
   };
 }
@@ -280,9 +293,12 @@ function archiveStatus(
 }
 
 /** A host that has not joined has no router yet. It is listed only if no other host has one. */
-function routersOf({ document, router, agents }: StatusInput, group: GroupSpec): RouterStatus[] {
-  if (document === null || !group.router) return [];
-  const { ports: shared } = group.router;
+function routersOf(
+  { document, router, agents }: StatusInput,
+  group: GroupSpec,
+  record: GroupRecord | null,
+): Partial<Pick<GroupStatus, 'routers' | 'pgbouncers'>> {
+  if (document === null) return {};
   const stateOf = (id: string, host: string, ports: RouterStatus['ports']): RouterStatus => {
     const report = router?.(id, host);
     const closed = Object.values(ports).find(
@@ -303,14 +319,26 @@ function routersOf({ document, router, agents }: StatusInput, group: GroupSpec):
     };
   };
   const all = [
-    ...routerHosts(document.spec, group).map(({ name }) => stateOf(group.name, name, shared)),
+    ...routerHosts(document.spec, group).map(({ name }) =>
+      stateOf(group.name, name, group.router!.ports),
+    ),
     ...coordinatorsOf(group).map(({ name, host, port }) => ({
       name,
       ...stateOf(coordinatorId(group.name, name), host, { rw: port, ro: port, split: port }),
     })),
   ];
-  const joined = all.filter(({ host }) => agents.some((agent) => agent.host === host));
-  return joined.length > 0 ? joined : all;
+  const pgbouncers = (record?.standbySite ? [] : pgBouncerHosts(document.spec, group)).map(
+    ({ name }) => {
+      const ports = { rw: group.pgbouncer!.port, ro: null, split: null };
+      const { healthUrl: _, ...state } = stateOf(coordinatorId(group.name, PGBOUNCER), name, ports);
+      return { name: PGBOUNCER, ...state };
+    },
+  );
+  const listed = (some: RouterStatus[]): RouterStatus[] => {
+    const joined = some.filter(({ host }) => agents.some((agent) => agent.host === host));
+    return joined.length > 0 ? joined : some;
+  };
+  return { routers: listed(all), pgbouncers: listed(pgbouncers) };
 }
 
 function endpointsOf(members: MemberStatus[], routers: RouterStatus[]): Endpoints {

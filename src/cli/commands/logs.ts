@@ -29,7 +29,7 @@ export const define: Define = (command) => {
   command
     .argument(
       '[member]',
-      'the member, group/member, a coordinator, or router@HOST (default: the primary)',
+      'the member, group/member, a coordinator, router@HOST or pgbouncer@HOST (default: the primary)',
     )
     .option('-g, --group <name>', 'the group, if the cluster has several')
     .option('-f, --follow', 'keep printing new lines until Ctrl-C')

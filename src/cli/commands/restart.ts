@@ -7,7 +7,7 @@ export const define: Define = (command) => {
   command
     .argument(
       '[member]',
-      'the member, group/member, a coordinator, or router@HOST (default: all members of the group, replicas first)',
+      'the member, group/member, a coordinator, router@HOST or pgbouncer@HOST (default: all members of the group, replicas first)',
     )
     .option('-g, --group <name>', 'the group, if the cluster has several');
   command.example('pgorbit restart\npgorbit restart n2\npgorbit restart co1');

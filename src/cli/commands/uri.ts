@@ -1,6 +1,6 @@
 import type { Define } from '../command.ts';
 import { refuseBoth, warnOfPassword } from '../connect.ts';
-import { fetchLogins } from '../../common/client/access.ts';
+import { fetchLogins, libpqTls } from '../../common/client/access.ts';
 import { chooseClientGroup, chooseMember } from '../../decide/cluster/names.ts';
 import {
   answering,
@@ -10,7 +10,7 @@ import {
   endpointConnection,
   memberConnection,
 } from '../../control/observe/uri.ts';
-import { ROUTER_ENDPOINTS } from '../../manifest/routers.ts';
+import { PGBOUNCER, ROUTER_ENDPOINTS } from '../../manifest/routers.ts';
 import type { GroupStatus } from '../../model/api.ts';
 import type { Cluster } from '../../common/client/cluster.ts';
 import { awaitRouterTls, offersTls } from '../../control/observe/offers-tls.ts';
@@ -47,12 +47,12 @@ export const define: Define = (command) => {
     .option('--format <form>', 'uri, env for a shell or a .env file, or jdbc (default: uri)')
     .option(
       '--ca <file>',
-      'have the client verify the server with this file, which is its copy of the output of `pgorbit ca`',
+      'have the client verify the server with this file, which is its copy of the output of `pgorbit ca`, or of the authority of your own certificate',
     )
     .option('-m, --member <name>', 'name only this member')
     .option(
       '-e, --endpoint <which>',
-      'rw for reads and writes, ro for reads, split for both with reads sent to replicas, or the name of a coordinator (default: rw)',
+      'rw for reads and writes, ro for reads, split for both with reads sent to replicas, pgbouncer, or the name of a coordinator (default: rw)',
     )
     .option('-g, --group <name>', 'the group, if the cluster has several')
     .option('--all-hosts', 'name the routers of all hosts; not every driver can parse that')
@@ -66,15 +66,15 @@ export const define: Define = (command) => {
     const format = parseChoice(options.format ?? 'uri', '--format', ['uri', 'env', 'jdbc']);
     for (const [name, value] of Object.entries({ user, ca }))
       if (value === '') throw new PgorbitError('usage', `--${name} is empty`);
+    const endpoint = options.endpoint ?? 'rw';
     const isOne =
-      options.member !== undefined ||
-      !ROUTER_ENDPOINTS.some((name) => name === (options.endpoint ?? 'rw'));
+      options.member !== undefined || ![...ROUTER_ENDPOINTS, PGBOUNCER].includes(endpoint);
     if (options.allHosts === true && isOne)
       throw new PgorbitError(
         'usage',
         '--all-hosts does not go with a single member or coordinator',
         {
-          hint: 'leave out --member, and give --endpoint as rw, ro or split',
+          hint: 'leave out --member, and give --endpoint as rw, ro, split or pgbouncer',
         },
       );
     await withClusterToRead(context, async (cluster) => {
@@ -84,8 +84,12 @@ export const define: Define = (command) => {
         options.member === undefined ? null : chooseMember(status.groups, options.member);
       const group = chosen?.group ?? chooseClientGroup(status.groups, options.group);
       const spec = (await cluster.document()).spec.groups[group.name];
+      const isPooled = endpoint === PGBOUNCER && group.sharding === undefined;
+      const proxy = chosen === null ? (isPooled ? spec?.pgbouncer : spec?.router) : null;
+      const account = await loginOf(context, cluster, group, user, options.db);
       const uriOptions: UriOptions = {
-        account: await loginOf(context, cluster, group, user, options.db),
+        // Only the user knows the authority of an own certificate.
+        account: proxy?.certificate ? { ...account, libpqTls: libpqTls('own', '') } : account,
         database: options.db ?? onlyDatabaseOf(user, spec) ?? 'postgres',
         balance: options.balance === true,
         here: cluster.file.agents.map(({ host }) => host),
@@ -94,9 +98,9 @@ export const define: Define = (command) => {
       };
       const connection =
         chosen === null
-          ? groupConnection(group, options.endpoint ?? 'rw', uriOptions)
+          ? groupConnection(group, endpoint, uriOptions)
           : memberConnection(answering(chosen.member), uriOptions);
-      const isRouted = chosen === null && group.routers.length > 0;
+      const isRouted = proxy != null;
       if (ca !== undefined) await requireTls(context, connection, spec, isRouted);
       context.out.text(`${FORMATS[format](connection)}\n`);
       context.out.document({
@@ -132,6 +136,13 @@ function onlyDatabaseOf(
 }
 
 function groupConnection(group: GroupStatus, wanted: string, options: UriOptions): Connection {
+  if (wanted === PGBOUNCER && group.sharding === undefined) {
+    if (group.pgbouncers === undefined)
+      throw new PgorbitError('usage', `group ${group.name} runs no PgBouncer`, {
+        hint: 'add `pgbouncer: true` to the group in the manifest; a standby site starts it when it is promoted',
+      });
+    return endpointConnection('rw', { ...group, routers: group.pgbouncers }, options);
+  }
   const endpoint = ROUTER_ENDPOINTS.find((name) => name === wanted);
   return endpoint === undefined
     ? memberConnection(coordinatorOf(group, wanted)!, options)

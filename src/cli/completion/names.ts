@@ -1,4 +1,5 @@
 /** Asks a cluster for the names of its members, branches and so on. */
+import { labelOf, proxiesOf } from '../../decide/cluster/routers.ts';
 import { fetchLogins } from '../../common/client/access.ts';
 import { listAgents, listClusters } from '../../common/client/admin.ts';
 import type { Cluster } from '../../common/client/cluster.ts';
@@ -63,8 +64,8 @@ const LOOK_UP: Record<
   coordinator: ({ groups }) => named(groups.flatMap(({ routers }) => routers)),
   router: ({ groups }) =>
     groups
-      .flatMap(({ routers }) => routers)
-      .flatMap(({ name, host }) => (name === undefined ? { value: `router@${host}` } : [])),
+      .flatMap((group) => (group.sharding ? [] : proxiesOf(group)))
+      .map((one) => ({ value: labelOf(one) })),
   branch: async ({ cluster }) => named((await cluster.call('GET /v1/branches', {})).branches),
   token: async ({ cluster }) => named((await cluster.call('GET /v1/console/tokens', {})).tokens),
   operation: async ({ cluster }) =>

@@ -45,7 +45,7 @@ export const VALUES: readonly (readonly [RegExp, Values])[] = [
   [/^remove <member>/, names('member', 'coordinator', 'datanode')],
   [/^switchover .*<member>/, names('replica')],
   [/^set <words>/, names('group', 'setting')],
-  [/^uri --endpoint /, { ...oneOf('rw', 'ro', 'split'), ...names('coordinator') }],
+  [/^uri --endpoint /, { ...oneOf('rw', 'ro', 'split', 'pgbouncer'), ...names('coordinator') }],
   [/uri --format /, oneOf('uri', 'env', 'jdbc')],
   [/^backup archive --source /, oneOf('primary', 'logger')],
   [/ --checkpoint /, oneOf('fast', 'spread')],

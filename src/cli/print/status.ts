@@ -1,4 +1,5 @@
 /** Formats the output of `pgorbit status`. */
+import { proxiesOf } from '../../decide/cluster/routers.ts';
 import { ROUTER_ENDPOINTS } from '../../manifest/routers.ts';
 import type {
   ArchiveStatus,
@@ -222,11 +223,11 @@ function renderGroup(group: GroupStatus, style: Style, status: StatusDocument): 
     lines.push(
       `  ${style.yellow('!')} ${phrase}\n    \`pgorbit upgrade\` restarts one member after the other with it\n`,
     );
-  for (const { name, host, address, ports, pid } of group.routers) {
+  for (const { name, host, address, ports, pid } of proxiesOf(group)) {
     const how = pid !== null ? '' : isUnheard(status, host) ? ', unknown' : ', not running';
     lines.push(
       name !== undefined
-        ? `  Coordinator ${name} on ${host}: ${address}:${ports.rw}${how}\n`
+        ? `  ${group.sharding ? `Coordinator ${name}` : 'PgBouncer'} on ${host}: ${address}:${ports.rw}${how}\n`
         : `  Router on ${host}: ${ROUTER_ENDPOINTS.map((endpoint) => `${endpoint} ${address}:${ports[endpoint]}`).join(', ')}${how}\n`,
     );
   }

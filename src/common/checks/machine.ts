@@ -33,6 +33,9 @@ import {
 import { volumeMemberDir } from '../../system/home.ts';
 import { obstacleTo, requireOwnFolder, type Side } from '../../volume/network/needs.ts';
 import { newNotifyFiles } from '../../decide/notify/targets.ts';
+import { changedProxies } from '../../decide/cluster/routers.ts';
+import { requirePgBouncer } from '../../engine/pgbouncer.ts';
+import { readOwnCertificate } from '../identity/own-certificate.ts';
 import { readWebhook } from '../notify/webhook.ts';
 
 export interface CheckInput {
@@ -76,6 +79,12 @@ export async function checkMachine(input: CheckInput): Promise<HostCheck> {
     ...(hosts.length === 0 ? [] : newNotifyFiles(before, after)).map(
       (target) => async () => void (await readWebhook(target, hosts[0]!)),
     ),
+    ...changedProxies(before, after)
+      .filter((proxy) => proxy.hosts.some((host) => hosts.includes(host)))
+      .map(({ certificate, settings }) => async () => {
+        if (settings !== undefined) await requirePgBouncer(settings);
+        if (certificate !== undefined) await readOwnCertificate(certificate);
+      }),
     () => checkMemory(input),
     async () => void (await (startsHere ? tryPostgresAccount() : postgresOsUser())),
     async () => requireUserName(),

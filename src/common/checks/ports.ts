@@ -7,7 +7,12 @@ import {
   openPorts,
   usedPorts,
 } from '../../decide/cluster/ports.ts';
-import { coordinatorsOf, ROUTER_ENDPOINTS, routerHosts } from '../../manifest/routers.ts';
+import {
+  coordinatorsOf,
+  pgBouncerHosts,
+  ROUTER_ENDPOINTS,
+  routerHosts,
+} from '../../manifest/routers.ts';
 import type { ClusterSpec, HostSpec } from '../../model/spec.ts';
 import { knock } from '../../system/knock.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
@@ -101,6 +106,8 @@ export async function choosePorts(spec: ClusterSpec, ask: AskForPort): Promise<v
     for (const endpoint of ROUTER_ENDPOINTS)
       if (group.router?.ports[endpoint] === null)
         group.router.ports[endpoint] = await routerPort(spec, hosts, ask);
+    if (group.pgbouncer?.port === null)
+      group.pgbouncer.port = await routerPort(spec, pgBouncerHosts(spec, group), ask);
   }
   for (const { what, host, address, port, assign, ...wish } of monitoringPorts(spec)) {
     if (port !== null) continue;

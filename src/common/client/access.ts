@@ -1,6 +1,6 @@
 /** The accounts of a cluster's PostgreSQL servers, and the TLS settings for connecting to them. */
 import { join } from 'node:path';
-import { remoteTlsOf, serverTls, type ServerTls } from '../../engine/server-tls.ts';
+import { remoteTlsOf, groupTls, type ServerTls } from '../../engine/server-tls.ts';
 import type { MemberStatus } from '../../model/api.ts';
 import type { Account } from '../../model/spec.ts';
 import { adminDir, memberDir } from '../../system/home.ts';
@@ -27,7 +27,7 @@ export type Logins = Record<'superuser' | 'agent' | 'replication' | 'monitor', L
 export async function fetchLogins(control: Control, cluster: ClusterState): Promise<Logins> {
   const { superuser, agent, replication, monitor } = await cluster.secrets();
   const { spec } = await cluster.document();
-  const kinds = new Set(Object.values(spec.groups).map((one) => serverTls(one.settings)));
+  const kinds = new Set(Object.values(spec.groups).map(groupTls));
   // All groups are reached with the same TLS settings, so the group with the weakest TLS decides.
   const kind = (['off', 'own'] as const).find((one) => kinds.has(one)) ?? 'cluster';
   const tls = {

@@ -13,7 +13,7 @@ export interface Ways {
   ca: string;
   /** The roles of the manifest, each with the databases that it is given there. */
   roles: { name: string; databases: string[] }[];
-  endpoints: (Destination & { name: RouterEndpoint })[];
+  endpoints: (Destination & { name: RouterEndpoint | 'pgbouncer' })[];
 }
 
 /** `POST /api/connect/password`, for operators. */

@@ -1,4 +1,6 @@
 /** The health check of a container. It judges this host, so the loss of another one does not fail it. */
+import { proxiesOf } from '../../decide/cluster/routers.ts';
+import { PGBOUNCER } from '../../manifest/routers.ts';
 import { askOwnAgent } from '../../common/client/joined.ts';
 import type { Control } from '../../common/control.ts';
 import type { AgentConfig } from '../../contract/home.ts';
@@ -8,19 +10,22 @@ import { PgorbitError } from '../../system/errors.ts';
 interface Group {
   name: string;
   members: readonly Pick<MemberStatus, 'name' | 'host' | 'state' | 'stoppedSince' | 'error'>[];
-  routers: readonly Pick<RouterStatus, 'host' | 'pid' | 'error'>[];
+  routers: readonly Pick<RouterStatus, 'name' | 'host' | 'pid' | 'error'>[];
 }
 
 /** What does not serve on the host. A member that a person has stopped does not count. Pure. */
 export function faultsOn(host: string, groups: readonly Group[]): string[] {
-  return groups.flatMap(({ name, members, routers }) => [
+  return groups.flatMap(({ name, members, ...group }) => [
     ...members
       .filter((one) => one.host === host && one.stoppedSince === undefined)
       .filter(({ state, error }) => error !== null || !['running', 'streaming'].includes(state))
       .map((one) => `${one.name}: ${one.error?.message ?? one.state}`),
-    ...routers
+    ...proxiesOf(group)
       .filter((one) => one.host === host && (one.pid === null || one.error !== null))
-      .map(({ error }) => `the router of ${name}: ${error?.message ?? 'it does not run'}`),
+      .map(
+        ({ error, name: own = 'the router' }) =>
+          `${own === PGBOUNCER ? own : 'the router'} of ${name}: ${error?.message ?? 'it does not run'}`,
+      ),
   ]);
 }
 

@@ -27,6 +27,7 @@ import { readStatus } from '../observe/status.ts';
 import { formatBytes } from '../../common/units.ts';
 import { NEWEST_BY_DEFAULT, SUPPORTED } from '../../model/versions.ts';
 import { citusIn, howToInstallCitus } from '../../engine/citus.ts';
+import { findPgBouncer, HOW_TO_INSTALL } from '../../engine/pgbouncer.ts';
 import { checkRepositories } from './diagnose-backups.ts';
 import { checkMemory } from './diagnose-memory.ts';
 import { checkNames } from './diagnose-names.ts';
@@ -53,6 +54,7 @@ export async function diagnose(control: Control): Promise<Finding[]> {
     ['PostgreSQL', () => engines(home)],
     ['full build', () => fullBuild(home)],
     ['Citus', () => citus(home)],
+    ['PgBouncer', async () => pgBouncer(await statuses())],
     ['minor release', async () => releases(await statuses())],
     ['OS user', osUser],
     ['logout', logout],
@@ -143,6 +145,30 @@ async function fullBuild(home: string): Promise<Result> {
     found: `the embedded PostgreSQL serves ${users.join(', ')}, and is meant for trying pgorbit: ${EMBEDDED_LACKS}`,
     mend: `pgorbit engine install ${NEWEST_BY_DEFAULT}`,
   };
+}
+
+async function pgBouncer(statuses: StatusDocument[]): Promise<Result> {
+  const used = statuses.flatMap(({ groups }) =>
+    groups.flatMap(({ pgbouncers = [] }) => pgbouncers),
+  );
+  const found = await findPgBouncer().catch((error: unknown) => {
+    if (used.length > 0) throw error;
+    return null;
+  });
+  const failing = used.find(({ error }) => error !== null);
+  if (failing !== undefined)
+    return {
+      state: 'fail',
+      found: `on ${failing.host}, it accepts no clients: ${failing.error!.message}`,
+      mend: `see \`pgorbit logs pgbouncer@${failing.host}\``,
+    };
+  return found === null
+    ? {
+        state: 'ok',
+        found: 'no usable one is installed; only the key `pgbouncer` needs it',
+        mend: `to use it, ${HOW_TO_INSTALL}`,
+      }
+    : { state: 'ok', found: `${found.version} (${found.program})` };
 }
 
 async function citus(home: string): Promise<Result> {

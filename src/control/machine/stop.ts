@@ -330,7 +330,7 @@ async function stopStrayServices({ home }: Control, { agents, cluster }: OwnHost
     for (const group of await names(routers)) {
       const router = await adoptRouter({ dir: join(routers, group), account });
       router?.release();
-      if (router !== null) await stopRouter(router);
+      await stopRouter(join(routers, group), router);
     }
   }
 }

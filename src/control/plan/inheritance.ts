@@ -4,7 +4,7 @@ import { formatDuration } from '../../manifest/units.ts';
 import type { ClusterDocument } from '../../model/api.ts';
 import { declares } from '../../model/declared.ts';
 import { isObject } from '../../model/schema.ts';
-import type { ClusterSpec, GroupSpec, MemberSpec } from '../../model/spec.ts';
+import type { ClusterSpec, GroupSpec, MemberSpec, PgBouncerSettings } from '../../model/spec.ts';
 
 type Keys = Record<string, unknown>;
 
@@ -24,7 +24,7 @@ const AS_WRITTEN = new Set([
 /** Ports and paths come from the spec, because a manifest may leave them open or relative. */
 export function inheritedKeys(
   { manifest, spec }: Pick<ClusterDocument, 'manifest' | 'spec'>,
-  { name, router, archive, backup, roles }: GroupSpec,
+  { name, router, pgbouncer, archive, backup, roles }: GroupSpec,
   member: MemberSpec,
   agentPort: number,
 ): Inherited {
@@ -57,6 +57,15 @@ export function inheritedKeys(
           // The limit has to fit when the lost hosts have been replaced.
           ...(router.isFitted === true && { connections: router.connections }),
           ...Object.fromEntries(ports),
+          ...filesOf(router),
+        },
+      }),
+      ...(pgbouncer && {
+        pgbouncer: {
+          ...written('pgbouncer'),
+          hosts: undefined,
+          port: pgbouncer.port ?? undefined,
+          ...filesOf(pgbouncer),
         },
       }),
       ...(archive && { archive: { to: archive.to, flush: written('archive')['flush'] } }),
@@ -80,11 +89,17 @@ export function inheritedKeys(
   };
 }
 
+/** The paths in the manifest may be relative to it. */
+const filesOf = ({ certificate }: Pick<PgBouncerSettings, 'certificate'>): object => ({
+  ...(certificate && { ssl_cert_file: certificate.cert, ssl_key_file: certificate.key }),
+});
+
 /** Names what only a take-over gives to the new cluster. */
 export const inheritance = (spec: ClusterSpec, group: GroupSpec): string[] => [
   ...(group.router
     ? [`the router (ports ${Object.values(group.router.ports).filter(Boolean).join(', ')})`]
     : []),
+  ...(group.pgbouncer ? [`PgBouncer (port ${group.pgbouncer.port})`] : []),
   ...(declares(group) ? ['the declarations of roles and databases'] : []),
   ...(spec.monitoring === true ? ['the health checks and metrics'] : []),
   ...(spec.notify ? ['the notifications'] : []),

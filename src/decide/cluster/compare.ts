@@ -110,6 +110,17 @@ export const scheduleWarnings = ({ groups }: ClusterSpec): string[] =>
 
 /** Keys of the manifest that older agents can't read. */
 const NEWER_KEYS: readonly [string, Feature, (spec: ClusterSpec) => boolean][] = [
+  ['pgbouncer', 'pgbouncer', ({ groups }) => Object.values(groups).some((one) => one.pgbouncer)],
+  [
+    'roles`, `databases` or `idle_timeout` of `router',
+    'router-limits',
+    ({ groups }) => Object.values(groups).some(({ router }) => router?.limits ?? router?.idleMs),
+  ],
+  [
+    'ssl_cert_file` of `router',
+    'router-certificate',
+    ({ groups }) => Object.values(groups).some(({ router }) => router?.certificate),
+  ],
   ['workers', 'held-workers', ({ groups }) => Object.values(groups).some((one) => one.heldWorkers)],
   ['compact', 'compaction', ({ volumes }) => Object.values(volumes).some((one) => one.compact)],
   [

@@ -1,4 +1,5 @@
 /** Checks whether a cluster is healthy and matches its manifest. Pure. */
+import { proxiesOf } from './routers.ts';
 import { onlyFollows } from '../adoption/view.ts';
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec, Role } from '../../model/spec.ts';
@@ -83,8 +84,8 @@ export function overallState(status: StatusDocument): GroupStatus['state'] | 'no
 
 /** Whether something reports an error or is silent, so that waiting alone may not help. */
 export const isBroken = ({ agents, groups }: StatusDocument): boolean =>
-  groups.some(({ members, routers, archive }) =>
-    [...members, ...routers, ...(archive === null ? [] : [archive])].some(
+  groups.some(({ members, archive, ...group }) =>
+    [...members, ...proxiesOf(group), ...(archive === null ? [] : [archive])].some(
       ({ host, error }) =>
         error !== null ||
         (host !== null && !agents.some((one) => one.host === host && one.state !== 'unreachable')),
@@ -118,9 +119,9 @@ const LASTING: ReadonlySet<string> = new Set(['port-in-use', 'permission', 'engi
 
 /** The first error of a member or a router that only a person can end, or null. */
 export function lastingError({ groups }: StatusDocument): PgorbitError | null {
-  const failing = groups.flatMap(({ members, routers }) => [
+  const failing = groups.flatMap(({ members, ...group }) => [
     ...members.filter((member) => !isUp(member)),
-    ...routers,
+    ...proxiesOf(group),
   ]);
   for (const { name = 'the router', host, error } of failing)
     if (error !== null && LASTING.has(error.code))

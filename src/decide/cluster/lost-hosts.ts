@@ -135,7 +135,7 @@ export function withoutReferences(text: string, spec: ClusterSpec, host: string)
       ...members.map(({ name }) => [[...at, 'members', name], 'source']),
     ] as [string[], string][])
       if (isLost(writtenAt(text, [...path, key]))) text = setEntry(text, path, key, undefined);
-    for (const service of ['router', 'archive'] as const) {
+    for (const service of ['router', 'pgbouncer', 'archive'] as const) {
       const hosts = group[service]?.hosts ?? [];
       const rest = hosts.filter((one) => one !== host);
       if (rest.length < hosts.length)

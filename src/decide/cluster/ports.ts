@@ -1,7 +1,12 @@
 /** Ports that a manifest leaves open are chosen once and then kept. Pure. */
 import type { AgentAddress } from '../../model/agents.ts';
-import type { ClusterSpec } from '../../model/spec.ts';
-import { coordinatorsOf, ROUTER_ENDPOINTS, routerHosts } from '../../manifest/routers.ts';
+import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
+import {
+  coordinatorsOf,
+  pgBouncerHosts,
+  ROUTER_ENDPOINTS,
+  routerHosts,
+} from '../../manifest/routers.ts';
 import { PgorbitError } from '../../system/errors.ts';
 
 /** The first port for PostgreSQL; 5432 is left to a server that the machine may have already. */
@@ -40,6 +45,8 @@ export function keepPorts(
     const ports = before?.groups[group.name]?.router?.ports;
     if (group.router && ports)
       for (const endpoint of ROUTER_ENDPOINTS) group.router.ports[endpoint] ??= ports[endpoint];
+    if (group.pgbouncer)
+      group.pgbouncer.port ??= before?.groups[group.name]?.pgbouncer?.port ?? null;
   }
   const kept = before === null ? [] : monitoringPorts(before);
   for (const { what, host, port, assign } of monitoringPorts(spec)) {
@@ -155,6 +162,21 @@ export function openPorts(spec: ClusterSpec): OpenPort[] {
   );
 }
 
+/** The ports of a group's routers and PgBouncers. */
+const proxyPorts = (
+  spec: ClusterSpec,
+  group: GroupSpec,
+): { what: string; host: string; port: number | null }[] => [
+  ...routerHosts(spec, group).flatMap(({ name: host }) =>
+    Object.values(group.router!.ports).map((port) => ({ what: 'the router', host, port })),
+  ),
+  ...pgBouncerHosts(spec, group).map(({ name: host }) => ({
+    what: 'PgBouncer',
+    host,
+    port: group.pgbouncer!.port,
+  })),
+];
+
 /** The ports of the cluster's members, routers, agents and monitoring on an address. */
 export function usedPorts(spec: ClusterSpec, address: string): number[] {
   const hosts = Object.values(spec.hosts).filter((host) => host.address === address);
@@ -165,9 +187,7 @@ export function usedPorts(spec: ClusterSpec, address: string): number[] {
     ),
   );
   const routers = Object.values(spec.groups).flatMap((group) =>
-    routerHosts(spec, group).some((host) => host.address === address)
-      ? Object.values(group.router?.ports ?? {})
-      : [],
+    proxyPorts(spec, group).flatMap(({ host, port }) => (names.has(host) ? port : [])),
   );
   const watching = [
     ...monitoringPorts(spec).flatMap((one) => (one.address === address ? one.port : [])),
@@ -206,9 +226,7 @@ export function newRouterPorts(
 ): { what: string; host: string; address: string; port: number }[] {
   return Object.values(after.groups)
     .flatMap((group) => [
-      ...routerHosts(after, group).flatMap(({ name: host }) =>
-        Object.values(group.router!.ports).map((port) => ({ what: 'the router', host, port })),
-      ),
+      ...proxyPorts(after, group),
       ...coordinatorsOf(group).map((one) => ({ ...one, what: `coordinator ${one.name}` })),
     ])
     .flatMap(({ what, host, port }) => {

@@ -3,6 +3,7 @@
  *
  * The errors of servers and the failures of test restores may quote a query, so they are left out.
  */
+import { PGBOUNCER } from '../../manifest/routers.ts';
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
 import { explainSilence, type Reason, type ReasonCode } from '../../model/health.ts';
 import type { Alert } from '../../model/notify.ts';
@@ -146,6 +147,7 @@ const SENT: Partial<Record<ReasonCode, [holdMs: number, action: string, advice: 
     'pgorbit has not renewed it',
     'run `pgorbit rotate certificates`, with `--ca` for the authority; replace a file of your own, and run `pgorbit reload`',
   ],
+  'certificate-refused': [HOLD_MS.long, 'pgorbit keeps the former one', 'replace the files'],
   'clock-differs': [HOLD_MS.long, NEEDS_PERSON, 'set the clock, and keep it synchronized by NTP'],
   'descriptors-used-up': [
     HOLD_MS.usual,
@@ -173,10 +175,18 @@ function ofReason(
   if (sent === undefined || (code === 'peer-silent' && group !== null)) return [];
   const [holdMs, action, advice] = sent;
   const isRouter = code === 'router-closed';
-  const summary = isRouter ? `a router on ${subject} accepts no clients` : message;
+  const summary = isRouter
+    ? `${parameters['name'] === PGBOUNCER ? 'PgBouncer' : 'a router'} on ${subject} accepts no clients`
+    : message;
   const isOfHost =
     isRouter ||
-    ['certificate-expiring', 'link-cut', 'clock-differs', 'descriptors-used-up'].includes(code);
+    [
+      'certificate-expiring',
+      'certificate-refused',
+      'link-cut',
+      'clock-differs',
+      'descriptors-used-up',
+    ].includes(code);
   return [
     {
       key: [code, group, subject, parameters['certificate'] ?? parameters['other']].join('/'),

@@ -3,6 +3,7 @@ import type { ControlData } from '../../engine/control.ts';
 import type { Configuration } from '../../engine/data-directory.ts';
 import { renderHba, renderIdent } from '../../engine/hba.ts';
 import { resetNotes } from '../../engine/resets.ts';
+import { hasProxy } from '../../engine/routed-rules.ts';
 import { trustsRouters } from '../../engine/server-tls.ts';
 import type { Goal } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
@@ -65,8 +66,9 @@ export const ownAccess = ({
     ownUsers: [secrets.agent, secrets.monitor, secrets.adoption?.own.agent].flatMap(
       (account) => account?.user ?? [],
     ),
-    rules: orders.routed && orders.spec.router ? [] : (orders.spec.hba ?? []),
-    routers: orders.routed === undefined && orders.spec.router != null,
+    rules: orders.routed && hasProxy(orders.spec) ? [] : (orders.spec.hba ?? []),
+    routers: orders.routed === undefined && hasProxy(orders.spec),
+    pgbouncer: orders.spec.pgbouncer !== undefined,
     routed: orders.routed && {
       hba: orders.routed.hba,
       byCertificate: orders.routed.byCertificate && orders.tls?.server != null,

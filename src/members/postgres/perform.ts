@@ -17,6 +17,7 @@ import { attach, type AttachTimes } from './steps/attach.ts';
 import { attachByCopy } from './steps/attach-copy.ts';
 import { attachByReuse } from './steps/attach-reuse.ts';
 import { createSystem } from './steps/create.ts';
+import { hasProxy } from '../../engine/routed-rules.ts';
 import { awaitStatements } from './steps/drain.ts';
 import { switchData } from './steps/restore.ts';
 import { rewindMember } from './steps/rewind.ts';
@@ -138,7 +139,7 @@ export async function perform(
       await member.folder.markTerm(orders.term);
       return null;
     case 'checkpoint':
-      if (orders.spec.router != null && member.observation?.inRecovery === false) {
+      if (hasProxy(orders.spec) && member.observation?.inRecovery === false) {
         member.nowDoing('waiting for running statements');
         await awaitStatements(member, signal);
         if (signal.aborted || !mayKeepWriting(member)) return null;

@@ -1,5 +1,10 @@
 /** The configuration of a group's router on one host, from the cluster's documents. Pure. */
-import { nodeCertificate, relayKey, routerAuthority } from '../../engine/node-certificate.ts';
+import {
+  nodeCertificate,
+  relayKey,
+  routerAuthority,
+  pgBouncerCertificate,
+} from '../../engine/node-certificate.ts';
 import { remoteTlsOf, serverTls, trustsRouters } from '../../engine/server-tls.ts';
 import { ROUTER } from '../../manifest/defaults.ts';
 import {
@@ -7,20 +12,34 @@ import {
   coordinatorsOf,
   ROUTER_ENDPOINTS,
   routerHosts,
+  PGBOUNCER,
+  pgBouncerHosts,
 } from '../../manifest/routers.ts';
 import { ownAccounts } from '../../model/adoption.ts';
-import type { ClusterSpec, GroupSpec, RouterEndpoint, SecretsDocument } from '../../model/spec.ts';
+import type {
+  ClusterSpec,
+  GroupSpec,
+  RouterEndpoint,
+  SecretsDocument,
+  HostSpec,
+  PgBouncerSettings,
+} from '../../model/spec.ts';
 import { ADMIN_DATABASE, type RouterConfig, type WaysConfig } from '../../router/index.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
 import { type AddressBook, knownIps } from '../../system/addresses.ts';
-import { groupsBehind, takeCertificate } from '../../engine/routed-rules.ts';
+import { parseRule } from '../../engine/hba-rule.ts';
+import { pgBouncerRules } from '../../engine/pgbouncer-rules.ts';
+import { pgBouncerConnections } from '../../manifest/connections.ts';
+import { groupsBehind, routedRules, takeCertificate } from '../../engine/routed-rules.ts';
 import { relaysOf } from '../../manifest/access.ts';
 
 export interface RouterInput {
   spec: ClusterSpec;
   /** True if the cluster is stopped: then no router runs. */
   stopped: boolean;
-  /** The name of the group, or the coordinatorId() of one of its coordinators. */
+  /** Such a group has no primary, and so no PgBouncer. */
+  isStandbySite?: boolean;
+  /** The name of the group, or the coordinatorId() of one of its coordinators or of its PgBouncer. */
   group: string;
   /** Whether a datanode has the cluster's definitions, which a new one has to copy first. */
   hasDefinitions: (datanode: string) => boolean;
@@ -44,14 +63,18 @@ const KINDS: Record<RouterEndpoint, 'write' | 'read' | 'split'> = {
 
 /** Null if this host runs no router of the group, or if it can't run yet. */
 export function routerConfig(input: RouterInput): RouterConfig | null {
-  const { spec, certificate, ca, version } = input;
+  const { spec, ca } = input;
   // It starts shortly before the end of an adoption, so that clients need not wait for that.
   const phase = input.secrets.adoption?.phase;
   if (phase === 'following' || phase === 'abandoned') return null;
   const secrets = ownAccounts(input.secrets);
   const [name = ''] = input.group.split('.');
   const group = spec.groups[name];
-  if (input.stopped || !group?.router) return null;
+  if (input.stopped || group === undefined) return null;
+  if (group.pgbouncer && input.group === coordinatorId(name, PGBOUNCER))
+    return pgBouncerConfig(input, group, group.pgbouncer);
+  // Any other name is that of a coordinator or a PgBouncer that has been removed.
+  if (!group.router || (input.group !== name && group.sharding === undefined)) return null;
   const coordinator = coordinatorsOf(group).find(
     (one) => coordinatorId(name, one.name) === input.group,
   );
@@ -61,17 +84,14 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
     coordinator === undefined
       ? group.router.ports
       : { rw: coordinator.port, ro: null, split: null };
-  const host = hosts.find((one) => one.name === input.host);
-  if (host === undefined) return null;
+  const listening = listeningOf(input, group, hosts);
+  if (listening === null) return null;
+  const { listens, ...common } = listening;
   const { connections, clients, waitMs, maxLagMs, consistency } = group.router;
-  const known = knownIps(host.address, input.ips ?? {});
-  const listens = known.length > 0 ? known : [host.address];
-  const offersTls = serverTls(group.settings) !== 'off';
-  const needsTls = offersTls && !isLocal(host.address);
-  if (needsTls && certificate === null) return null;
+  const { certificate, limits, idleMs } = group.router;
   const remoteTls = remoteTlsOf(serverTls(group.settings), ca) ?? null;
   return {
-    group: name,
+    ...common,
     ...(group.sharding === undefined
       ? {}
       : {
@@ -79,7 +99,6 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
           isShared: coordinatorsOf(group).length > 1,
           ...(group.usesCitus && { usesCitus: true }),
         }),
-    account: secrets.monitor,
     endpoints: ROUTER_ENDPOINTS.flatMap((endpoint) => {
       const port = ports[endpoint];
       return port === null
@@ -92,8 +111,9 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
     waitMs,
     maxLagMs,
     consistency,
-    tls: offersTls ? certificate : null,
-    requireTls: needsTls && group.requireTls,
+    ...(certificate && { certificate }),
+    ...(limits && { limits }),
+    ...(idleMs !== undefined && { idleMs }),
     // To a server, the router's clients seem to come from a cluster host, which may replicate. The
     // router must therefore reject replication itself.
     hba: [
@@ -108,7 +128,73 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
     ...(trustsRouters(group) && { loginKey: routerAuthority(secrets).key }),
     ...(group.hba && { ways: waysOf(input, group) }),
     ...(spec.monitoring && { monitoring: true }),
+  };
+}
+
+type Listening = Pick<RouterConfig, 'group' | 'account' | 'tls' | 'requireTls' | 'version'> & {
+  listens: readonly string[];
+};
+
+/** Null if this host is none of `hosts`, or still lacks its certificate. */
+function listeningOf(input: RouterInput, group: GroupSpec, hosts: HostSpec[]): Listening | null {
+  const { certificate, version } = input;
+  const host = hosts.find((one) => one.name === input.host);
+  if (host === undefined) return null;
+  const known = knownIps(host.address, input.ips ?? {});
+  const offersTls = serverTls(group.settings) !== 'off';
+  const needsTls = offersTls && !isLocal(host.address);
+  if (needsTls && certificate === null) return null;
+  return {
+    group: group.name,
+    account: ownAccounts(input.secrets).monitor,
+    listens: known.length > 0 ? known : [host.address],
+    tls: offersTls ? certificate : null,
+    requireTls: needsTls && group.requireTls,
     version,
+  };
+}
+
+function pgBouncerConfig(
+  input: RouterInput,
+  group: GroupSpec,
+  { port, mode, settings, clients, waitMs, certificate }: PgBouncerSettings,
+): RouterConfig | null {
+  const { spec } = input;
+  const listening = listeningOf(input, group, pgBouncerHosts(spec, group));
+  if (listening === null || port === null || input.isStandbySite === true) return null;
+  const { listens, ...common } = listening;
+  const tls = serverTls(group.settings);
+  // On a loopback address, the certificate comes a moment later, and would need a restart.
+  if (tls !== 'off' && common.tls === null) return null;
+  const secrets = ownAccounts(input.secrets);
+  const remoteTls = remoteTlsOf(tls, input.ca) ?? null;
+  const rules = group.hba ?? [];
+  const showsCertificate = routedRules(spec, group)?.byCertificate === true;
+  return {
+    ...common,
+    endpoints: listens.map((host) => ({ endpoint: 'write', host, port })),
+    workers: ROUTER.workers,
+    maxLagMs: ROUTER.maxLagMs,
+    consistency: ROUTER.consistency,
+    connections: pgBouncerConnections(spec, group),
+    clients,
+    waitMs,
+    ...(certificate && { certificate }),
+    // The manifest's check has refused the rules that can't be translated.
+    hba: rules.flatMap((line) => pgBouncerRules(line) as string[]),
+    remoteTls: remoteTls && {
+      ...remoteTls,
+      ...(showsCertificate && pgBouncerCertificate(secrets)),
+    },
+    pgbouncer: {
+      mode,
+      settings,
+      avoidsSocket: rules
+        .map(parseRule)
+        .some(({ type, method }) => type === 'local' && !/^(scram|md5)/.test(method)),
+      prefersTls: rules.length > 0,
+      replicationUser: secrets.replication.user,
+    },
   };
 }
 

@@ -1,4 +1,7 @@
-/** Starts, adopts and stops the routers of this host. A router outlives the agent that started it. */
+/**
+ * Starts, adopts and stops the routers of this host. A router outlives the agent that started it, and
+ * so does the supervisor of a PgBouncer, which has the same folder and files.
+ */
 import { join } from 'node:path';
 import { stat } from '../../system/paths/fs.ts';
 import {
@@ -15,7 +18,7 @@ import {
   stopCompanion,
   type Companion,
 } from '../../system/companion.ts';
-import { exists, writeDurably } from '../../system/durable.ts';
+import { exists, readText, writeDurably } from '../../system/durable.ts';
 import { fatalIn } from '../../system/companion-log.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
@@ -25,7 +28,11 @@ import { reach } from '../../system/reach.ts';
 import { socketIn } from '../../topology/lines.ts';
 import { readTail } from '../../system/files.ts';
 import { until } from '../../system/wait.ts';
+import { decodeIfSound } from '../../contract/format.ts';
+import { SUPERVISOR_FILE } from '../../contract/router.ts';
 import { VERSIONS } from '../../contract/versions.ts';
+import { requirePgBouncer } from '../../engine/pgbouncer.ts';
+import { kill, stopPgBouncer } from '../pgbouncer/state.ts';
 
 const WHAT = 'the router';
 const RELOAD_MS = 60_000;
@@ -73,14 +80,24 @@ async function writeConfig(
     ...config,
     feed: socketIn(await reach(feed, user)),
     // `dir` is passed so that a process listing shows to which router a worker belongs.
-    worker: [process.execPath, ...program, dir],
+    worker:
+      config.pgbouncer === undefined
+        ? [process.execPath, '--expose-gc', ...program, dir]
+        : [await requirePgBouncer(config.pgbouncer.settings)],
     supervisor: VERSIONS.supervisor,
   };
   await writeDurably(supervisorFile(dir), `${JSON.stringify(file, null, 2)}\n`, { mode: 0o600 });
 }
 
+/** The configuration that the last process has got; null if there is none. */
+export async function storedConfig(dir: string): Promise<RouterConfig | null> {
+  const text = await readText(supervisorFile(dir));
+  return text === null ? null : decodeIfSound(SUPERVISOR_FILE, text, supervisorFile(dir));
+}
+
 /**
- * @param predecessor a coordinator of the first release, which the new router stops
+ * @param predecessor a coordinator of the first release, which the new router stops; or the former
+ * supervisor of a PgBouncer
  * @throws the error that the router reports, such as `port-in-use`
  */
 export async function startRouter(
@@ -90,9 +107,10 @@ export async function startRouter(
 ): Promise<Companion> {
   await writeConfig(place, config);
   const log = logFile(place.dir);
+  if (config.pgbouncer !== undefined) await kill(predecessor ?? null);
   return startCompanion({
-    what: WHAT,
-    program: 'router',
+    what: config.pgbouncer === undefined ? WHAT : 'the supervisor of PgBouncer',
+    program: config.pgbouncer === undefined ? 'router' : 'pgbouncer',
     configFile: supervisorFile(place.dir),
     logFile: log,
     user: place.account.user,
@@ -156,4 +174,7 @@ export async function drainRouter(
   await until(() => !isAlive(id), timeoutMs, POLL_MS, signal);
 }
 
-export const stopRouter = (router: Companion): Promise<void> => stopCompanion(router, WHAT);
+export async function stopRouter(dir: string, router: Companion | null): Promise<void> {
+  if (router !== null) await stopCompanion(router, WHAT);
+  await stopPgBouncer(dir);
+}

@@ -1,15 +1,26 @@
 /**
- * Runs the router of one group on this host. Its process keeps running when the agent exits, and
- * the next agent finds it by its folder.
+ * Runs a router, a coordinator or a PgBouncer of one group on this host. Its process keeps running
+ * when the agent exits, and the next agent finds it by its folder.
  */
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { chmod, mkdir } from '../../system/paths/fs.ts';
 import type { RouterReport } from '../../model/report.ts';
-import { AGENT_APPLICATION, CHECK_APPLICATION, type RouterConfig } from '../../router/index.ts';
+import { PGBOUNCER } from '../../manifest/routers.ts';
+import {
+  ADMIN_DATABASE,
+  AGENT_APPLICATION,
+  CHECK_APPLICATION,
+  type RouterConfig,
+} from '../../router/index.ts';
 import type { Companion } from '../../system/companion.ts';
 import { exists } from '../../system/durable.ts';
-import { isOutOfDescriptors, toReport, type ErrorReport } from '../../system/errors.ts';
+import {
+  isOutOfDescriptors,
+  PgorbitError,
+  toReport,
+  type ErrorReport,
+} from '../../system/errors.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { removeTree } from '../../system/files.ts';
 import { agentDir } from '../../system/home.ts';
@@ -17,6 +28,10 @@ import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
 import { rotateLog } from '../../system/rotate.ts';
 import { ClientConnection } from '../../wire/client.ts';
+import { queryWithin } from '../../wire/rows.ts';
+import { CHECK_DATABASE } from '../pgbouncer/files.ts';
+import { readState } from '../pgbouncer/state.ts';
+import { OwnCertificate } from './own-certificate.ts';
 import {
   adoptRouter,
   drainRouter,
@@ -50,6 +65,7 @@ const WAITING_MS = 200;
 const LOGIN_MS = 3_000;
 
 export class RouterRunner {
+  readonly certificate: OwnCertificate;
   readonly #options: RouterRunnerOptions;
   readonly #bell = new Bell();
   /**
@@ -72,9 +88,12 @@ export class RouterRunner {
   /** Whether nothing of a router is left here, and none is wanted. */
   #gone = false;
   #restarts = false;
+  /** The process ID of PgBouncer at the last check. */
+  #pgBouncerPid: number | null = null;
 
   constructor(options: RouterRunnerOptions) {
     this.#options = options;
+    this.certificate = new OwnCertificate(options.dir);
   }
 
   start(life: Lifecycle): void {
@@ -107,7 +126,8 @@ export class RouterRunner {
 
   /** Names the router while its process has not loaded the wanted configuration. */
   pendingReload(): string | null {
-    const isLoaded = this.#own.process === null || isDeepStrictEqual(this.#config, this.#wanted);
+    const wanted = this.#wanted && this.certificate.addTo(this.#wanted);
+    const isLoaded = this.#own.process === null || isDeepStrictEqual(this.#config, wanted);
     return isLoaded ? null : `the router of ${this.#options.group}`;
   }
 
@@ -121,7 +141,7 @@ export class RouterRunner {
   async halt(): Promise<void> {
     // An agent that has not caught up with the cluster has not adopted its router.
     if (await exists(this.#options.dir)) this.#own.process ??= await adoptRouter(this.#options);
-    if (this.#own.process !== null) await stopRouter(this.#own.process);
+    await stopRouter(this.#options.dir, this.#own.process);
   }
 
   /** Null if this host is to have no router of the group. */
@@ -129,13 +149,15 @@ export class RouterRunner {
     const { group } = this.#options;
     if (this.#wanted == null) return null;
     const ports = this.#ports === null ? {} : { ports: this.#ports };
-    const pid = this.#own.process?.id.pid ?? null;
+    const pid = this.#wanted.pgbouncer ? this.#pgBouncerPid : (this.#own.process?.id.pid ?? null);
     return { group, pid, ...ports, revision: this.#revision, error: this.#error };
   }
 
-  async #round(wanted: RouterConfig | null, revision: number): Promise<void> {
+  async #round(ordered: RouterConfig | null, revision: number): Promise<void> {
     const { dir } = this.#options;
     try {
+      await this.certificate.read(ordered?.certificate);
+      const wanted = ordered && this.certificate.addTo(ordered);
       if (this.#own.process === null && (await exists(dir))) {
         const found = await adoptRouter(this.#options);
         if (found !== null) this.#watch(found, null);
@@ -152,6 +174,7 @@ export class RouterRunner {
         await this.#change(this.#own.process, wanted);
       }
       if (wanted === null) {
+        await stopRouter(dir, null);
         await removeTree(dir);
         this.#gone = true;
       } else if (this.#own.process === null && this.#own.isDue) {
@@ -179,14 +202,17 @@ export class RouterRunner {
   ): Promise<ClientConnection | null> {
     const first = config?.endpoints[0];
     if (config === null || first === undefined || this.#own.process === null) return null;
+    const isAdmin = config.pgbouncer !== undefined && database === ADMIN_DATABASE;
     return ClientConnection.connect(
       {
         host: this.#options.address?.() ?? first.host,
         port: first.port,
         ...config.account,
         applicationName,
-        parameters: { database },
-        remoteTls: config.remoteTls ?? undefined,
+        minor: config.pgbouncer && 0,
+        parameters: { database: isAdmin ? PGBOUNCER : database },
+        // The address is this machine's, and SCRAM proves who answers.
+        remoteTls: config.ownTls ? { rejectUnauthorized: false } : (config.remoteTls ?? undefined),
         timeoutMs: LOGIN_MS,
       },
       signal,
@@ -200,7 +226,8 @@ export class RouterRunner {
   /** Logs in like a client, because a running router may still be unable to reach a server. */
   async #logIn(config: RouterConfig): Promise<void> {
     try {
-      (await this.connect('postgres', undefined, config, CHECK_APPLICATION))?.destroy();
+      if (config.pgbouncer !== undefined) await this.#checkPgBouncer(config);
+      else (await this.connect('postgres', undefined, config, CHECK_APPLICATION))?.destroy();
       // Not earlier: a router that keeps logins waiting would look healthy during each attempt.
       this.#error = null;
     } catch (error) {
@@ -208,10 +235,20 @@ export class RouterRunner {
     }
   }
 
+  /** PgBouncer completes a login without a server, so the check needs a query. */
+  async #checkPgBouncer(config: RouterConfig): Promise<void> {
+    const { process, error } = await readState(this.#options.dir);
+    this.#pgBouncerPid = process?.pid ?? null;
+    if (error !== null) throw PgorbitError.fromReport(error);
+    const connection = await this.connect(CHECK_DATABASE, undefined, config, CHECK_APPLICATION);
+    if (connection !== null)
+      await queryWithin(connection, 'select', LOGIN_MS).finally(() => connection.destroy());
+  }
+
   /** Applies a new configuration, with the router's ports open, or stops the router. */
   async #change(process: Companion, wanted: RouterConfig | null): Promise<void> {
     this.#config = null;
-    if (wanted !== null && isSupervisor(this.#options.dir, process)) {
+    if (wanted !== null && !wanted.pgbouncer && isSupervisor(this.#options.dir, process)) {
       await reloadRouter(this.#options, wanted, process);
       this.#config = wanted;
       this.#own.failures = 0;
@@ -219,7 +256,7 @@ export class RouterRunner {
     }
     this.#own.process = null;
     process.release();
-    if (wanted === null) await stopRouter(process);
+    if (wanted === null) await stopRouter(this.#options.dir, process);
     else this.#watch(await startRouter(this.#options, wanted, process.id), wanted);
   }
 
@@ -239,7 +276,7 @@ export class RouterRunner {
         level: 'error',
         kind: 'router-failed',
         group,
-        message: `the router on ${host} does not run: ${this.#error.message}`,
+        message: `${this.#wanted?.pgbouncer ? 'PgBouncer' : 'the router'} on ${host} does not run: ${this.#error.message}`,
       });
   }
 }

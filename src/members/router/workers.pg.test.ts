@@ -44,16 +44,35 @@ const running = (): Promise<string> =>
 
 test('the limits on clients and server connections apply to all workers together', async () => {
   const all: Client[] = [];
-  for (let i = 0; i < CLIENTS; i += 1) all.push(await connect());
+  // The test's user is a superuser, for whom three more are admitted.
+  for (let i = 0; i < CLIENTS + 3; i += 1) all.push(await connect());
   for (let i = 0; i < 2; i += 1) expect(await failure(connect())).toBe('53300');
   const pids = all.map((client) => value(client, 'select pg_backend_pid() from pg_sleep(0.05)'));
   expect(new Set(await Promise.all(pids)).size).toBe(5);
   expect(new Set((await administer('show clients')).map(({ worker }) => worker)).size).toBe(2);
-  expect(await administer('show pools')).toMatchObject([{ cl_active: String(CLIENTS) }]);
+  expect(await administer('show pools')).toMatchObject([{ cl_active: String(CLIENTS + 3) }]);
   await all[0]!.end();
   await expect.poll(() => failure(connect())).toBeUndefined();
   for (const pid of await workers())
     expect(readFileSync(`/proc/${pid}/status`, 'utf8')).not.toMatch(/^Uid:\s0\s/m);
+});
+
+test('the limits of a role apply to all workers together, and change without ending a session', async () => {
+  const limit = { kind: 'role', name: new URL(router.uri()).username } as const;
+  const before = await connect();
+  await router.change({ limits: [{ ...limit, clients: 3, idleMs: 0 }], idleMs: 100 });
+  const all = [await connect(), await connect(), await connect()];
+  for (let i = 0; i < 2; i += 1) await expect(connect()).rejects.toThrow('connections for role');
+  await all[0]!.end();
+  await expect.poll(() => failure(connect())).toBeUndefined();
+  expect(await value(before, 'select 1')).toBe(1);
+
+  await all[1]!.query('begin');
+  const ended = new Promise((resolve) => all[2]!.on('error', resolve));
+  await router.change({ limits: [] });
+  expect(await ended).toMatchObject({ code: '57P05' });
+  expect(await value(all[1]!, 'select 1')).toBe(1);
+  await router.change({ idleMs: 0 });
 });
 
 test('a cancel request reaches a worker that is being replaced', async () => {

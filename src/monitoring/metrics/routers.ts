@@ -2,7 +2,7 @@
 import type { MetricFacts, RouterFacts, RouterRow, RouterTables } from './facts.ts';
 import { family, OF_HOST, type Series } from './family.ts';
 
-/** A coordinator is reported as GTM.NAME. */
+/** A coordinator is reported as GTM.NAME, and a PgBouncer as GROUP.pgbouncer. */
 const groupOf = ({ report }: RouterFacts): string => report.group.split('.')[0]!;
 
 const OF_ROUTER = {
@@ -58,7 +58,7 @@ export const ROUTER_SERIES: Series[] = family(({ routers }) => routers, OF_ROUTE
   ],
   pgorbit_router_server_connections: [
     'The server connections of all pools; of a coordinator, those to the gtm.',
-    inAllPools('sv_active', 'sv_idle'),
+    inAllPools('sv_active', 'sv_idle', 'sv_used'),
   ],
 });
 
@@ -67,8 +67,11 @@ export const PGBOUNCER_SERIES: Series[] = [
     pgbouncer_up: ['1 if the router has given its figures.', ({ tables }) => tables !== null],
     pgbouncer_config_max_client_connections: [
       'The maximum number of clients of each endpoint.',
-      (router, { groups }) =>
-        groups.find(({ spec }) => spec.name === groupOf(router))?.spec.router?.clients,
+      (router, { groups }) => {
+        const spec = groups.find((one) => one.spec.name === groupOf(router))?.spec;
+        const isPgBouncer = spec?.pgbouncer !== undefined && router.report.group !== spec.name;
+        return (isPgBouncer ? spec.pgbouncer : spec?.router)?.clients;
+      },
     ],
   }),
   ...family(
@@ -90,15 +93,12 @@ export const PGBOUNCER_SERIES: Series[] = [
       ],
       pgbouncer_pools_server_idle_connections: ['Free server connections.', count('sv_idle')],
       pgbouncer_pools_server_used_connections: [
-        'Always 0: the router has no such state.',
+        'Free server connections that PgBouncer tests before their next use. The router has none.',
         count('sv_used'),
       ],
-      pgbouncer_pools_server_testing_connections: [
-        'Always 0: the router has no such state.',
-        count('sv_tested'),
-      ],
+      pgbouncer_pools_server_testing_connections: ['Those that it is testing.', count('sv_tested')],
       pgbouncer_pools_server_login_connections: [
-        'Always 0: a connection counts once it has logged in.',
+        'Server connections with which PgBouncer is logging in. The router does not count these.',
         count('sv_login'),
       ],
     },

@@ -30,7 +30,10 @@ export interface LoginOptions {
   ways?: Ways;
 }
 
-/** The logins with equal startup parameters, for which the servers have looked up equal facts. */
+/**
+ * The logins with equal startup parameters except application_name, for which the servers have
+ * looked up equal facts.
+ */
 export interface Generation {
   key: string;
   facts: LoginFacts;
@@ -49,8 +52,18 @@ export function queryOf(startup: ReadonlyMap<string, string>): FactsQuery {
   return { user, database: startup.get('database') || user, choosesRole };
 }
 
+/**
+ * The client's application_name, if SET gives it the same value as a login does. PostgreSQL shortens
+ * and escapes other names, so that their clients share no connections.
+ */
+export function portableName(startup: Readonly<Record<string, string>>): string | undefined {
+  const { application_name: name = '' } = startup;
+  return /^[ -~]{0,63}$/.test(name) ? name : undefined;
+}
+
 export class ClientLogin implements Login {
   readonly key: string;
+  readonly applicationName: string | undefined;
   readonly user: string;
   readonly database: string;
   /** The client's startup parameters. */
@@ -74,6 +87,7 @@ export class ClientLogin implements Login {
     this.#query = queryOf(new Map(Object.entries(startup)));
     this.#generation = generation;
     this.key = generation.key;
+    this.applicationName = portableName(startup);
     this.user = this.#query.user;
     this.database = this.#query.database;
     this.startup = startup;
@@ -82,6 +96,10 @@ export class ClientLogin implements Login {
 
   get facts(): LoginFacts {
     return this.#generation.facts;
+  }
+
+  get isSuperuser(): boolean {
+    return this.facts.isSuperuser;
   }
 
   /** Connects without looking at the facts. */

@@ -10,7 +10,7 @@ import type { CancelKeys } from '../../wire/cancel.ts';
 import { mockVerifier, parseVerifier, type ScramVerifier } from '../../wire/scram.ts';
 import { ClientError, type ServerAuth, type ServerConnection } from '../../wire/server.ts';
 import { admission, type AccessRules } from './access.ts';
-import { ClientLogin, queryOf, type Generation, type LoginOptions } from './login.ts';
+import { ClientLogin, portableName, queryOf, type Generation, type LoginOptions } from './login.ts';
 import type { FactsQuery, LoginFacts } from './login-facts.ts';
 
 export interface LoginsOptions extends LoginOptions {
@@ -18,6 +18,8 @@ export interface LoginsOptions extends LoginOptions {
   access?: AccessRules | undefined;
   /** Offers TLS to clients. */
   tls?: SecureContextOptions | undefined;
+  /** For other routers, if `tls` is the user's own certificate. */
+  clusterTls?: SecureContextOptions | undefined;
   /** Refuses clients without TLS. */
   requireTls?: boolean | undefined;
 }
@@ -41,7 +43,7 @@ export class Logins {
   readonly #secret = randomBytes(32);
   /** The last facts of each user who has a password. */
   readonly #known = new Map<string, LoginFacts>();
-  /** The newest generation for each user, database and set of startup parameters. */
+  /** The newest generation for each user, database and set of other startup parameters. */
   readonly #generations = new Map<string, Generation>();
   #lastNumber = 0;
   /** The verifier of the last login. */
@@ -51,9 +53,9 @@ export class Logins {
     this.#options = options;
   }
 
-  /** New clients are offered this certificate. */
-  useTls(tls: SecureContextOptions | undefined): void {
-    this.#options.tls = tls;
+  /** New clients are offered these certificates. */
+  useTls(certificates: Pick<LoginsOptions, 'tls' | 'clusterTls'>): void {
+    Object.assign(this.#options, certificates);
   }
 
   /**
@@ -65,11 +67,12 @@ export class Logins {
     socket: Socket,
     { admit, cancelKeys, settings, http }: Entrance,
   ): Promise<ClientLogin | null> {
-    const { access, tls, requireTls = false, tunnels, ways, servers } = this.#options;
+    const { access, tls, clusterTls, requireTls = false, tunnels, ways, servers } = this.#options;
     let found!: { facts: LoginFacts; isCurrent: boolean };
     let query!: FactsQuery;
     const parameters = await client.handshake({
       tls,
+      clusterTls,
       requireTls,
       cancelKeys,
       http,
@@ -103,7 +106,11 @@ export class Logins {
       [...parameters].filter(([name]) => !name.startsWith('_pq_.')),
     );
     Object.assign(startup, { database: query.database }, settings);
-    const generation = this.#generationOf(JSON.stringify(startup), facts, isCurrent);
+    const kind = {
+      ...startup,
+      application_name: portableName(startup) === undefined && startup['application_name'],
+    };
+    const generation = this.#generationOf(JSON.stringify(kind), facts, isCurrent);
     return new ClientLogin(this.#options, startup, client.keys!, generation);
   }
 

@@ -9,14 +9,14 @@ import type { Need, Servers } from '../servers/servers.ts';
 
 export const LOOK_MS = 1_000;
 /** Longer than a failover takes, even one after commits have hung. */
-const FAILOVER_MS = 30_000;
+export const FAILOVER_MS = 30_000;
 /** The health check fails sooner, so that a load balancer tries the routers of other hosts. */
 const CHECK_MS = 15_000;
 /**
  * Longer than an election among the agents takes. A router whose agent has found no leading agent
  * by then would not hear of a new primary.
  */
-const CUT_OFF_MS = 5_000;
+export const CUT_OFF_MS = 5_000;
 
 export type Watched = Pick<
   Servers,

@@ -6,10 +6,12 @@
  */
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { connect } from 'node:net';
+import { checkServerIdentity } from 'node:tls';
 import { userCertificate } from '../../engine/node-certificate.ts';
 import { ClientConnection, UpstreamError, type ConnectOptions } from '../../wire/client.ts';
 import { splice, type DetachedSocket } from '../../wire/forward.ts';
 import { tunnelRequest } from '../../wire/frontend.ts';
+import { CLUSTER_NAME } from '../../wire/remote-tls.ts';
 import { isUnreachable } from '../servers/refusals.ts';
 import type { ServerAddress } from '../servers/servers.ts';
 
@@ -118,7 +120,14 @@ export class Ways {
     return {
       ...router,
       remoteTls: undefined,
-      tls: relay.ca === null ? undefined : { ca: relay.ca, host: router.host },
+      tls:
+        relay.ca === null
+          ? undefined
+          : {
+              ca: relay.ca,
+              servername: CLUSTER_NAME,
+              checkServerIdentity: (_, cert) => checkServerIdentity(router.host, cert),
+            },
       innerPreface: tunnelRequest(Buffer.concat([tokenOf(relay.key, member), Buffer.from(member)])),
     };
   }

@@ -5,14 +5,18 @@
  */
 import { once } from 'node:events';
 import { PgorbitError } from '../../system/errors.ts';
-import { isFull, Refusals, RETRY_FULL_MS, type Counted, type Refusal } from './refusals.ts';
+import type { RouterLimit } from '../../model/spec.ts';
+import type { Counted } from '../limits.ts';
+import { isFull, Refusals, RETRY_FULL_MS, type Refusal } from './refusals.ts';
 import type { Backend } from './backend.ts';
 import { checkSpent, NO_STATE, type SessionState } from '../session/session-state.ts';
 
 /** A class of interchangeable connections. Sessions share only connections of the same kind. */
 export interface Kind extends Counted {
-  /** Equal for equal users, databases and startup parameters. */
+  /** Equal for equal users, databases and startup parameters, except application_name. */
   key: string;
+  /** A connection that has this name already is preferred. */
+  applicationName?: string | undefined;
   /** Whether another server will do, so that an empty pool passes a refusal on. */
   hasAlternative?: boolean;
   open(signal: AbortSignal): Promise<Backend>;
@@ -45,6 +49,8 @@ export const TIMED_OUT = new Error('the time is up');
 const vacated = (): PgorbitError =>
   new PgorbitError('host-unreachable', 'the server is not used any more');
 
+/** After this many, at least half a second has passed. */
+const STALLED_SWEEPS = 2;
 /** For how long #opensEnough() limits the number of connections that are opened concurrently. */
 const HEAD_START_MS = 200;
 /** How long a connection attempt may continue after the session's wait has timed out. */
@@ -78,6 +84,8 @@ export class BackendPool {
   readonly displaced = new Set<string>();
   /** The connections that are open, with the keys of their kinds. */
   readonly #keys = new Map<Backend, string>();
+  /** Who has opened them. */
+  readonly #openers = new WeakMap<Backend, Counted>();
   readonly #free: Free[] = [];
   /** The connections of resting sessions, the one that has rested longest first. */
   readonly #resting = new Set<Backend>();
@@ -100,9 +108,19 @@ export class BackendPool {
   #sharedAt = 0;
   /** performance.now() when the pool last began to open a connection while it was empty. */
   #firstAt = 0;
+  /** At how many sweeps sessions have waited, since a connection was last opened or given up. */
+  #stalledSweeps = 0;
+  readonly #forAdmins: BackendPool | undefined;
 
-  constructor(limit: number) {
+  /** @param forAdmins serves superusers while this pool serves nobody */
+  constructor(limit: number, forAdmins?: BackendPool) {
     this.limit = limit;
+    this.#forAdmins = forAdmins;
+  }
+
+  /** @param limits only those that have `connections` */
+  useLimits(limits: readonly RouterLimit[]): void {
+    this.#refusals.configured = limits;
   }
 
   get size(): number {
@@ -141,8 +159,22 @@ export class BackendPool {
   acquire(kind: Kind, left: Left, until: number): Promise<Backend> {
     return new Promise((resolve, reject) => {
       this.#waiting.push({ kind, left, until, resolve, reject });
+      if (kind.isSuperuser === true) this.#rescueAdmins();
       this.#serve();
     });
+  }
+
+  #rescueAdmins(): void {
+    const other = this.#forAdmins;
+    if (other === undefined || this.#stalledSweeps < STALLED_SWEEPS) return;
+    while (other.size - other.free + other.waiting < other.limit) {
+      const at = this.#waiting.findIndex(
+        ({ kind }) => kind.isSuperuser === true && this.#refusals.reached(kind).length === 0,
+      );
+      if (at < 0) return;
+      const { kind, left, until, resolve, reject } = this.#waiting.splice(at, 1)[0]!;
+      other.acquire(kind, left, until).then(resolve, reject);
+    }
   }
 
   /**
@@ -155,6 +187,8 @@ export class BackendPool {
     this.#refusals.expire(now);
     for (const { until, reject } of this.#waiting) if (until <= now) reject(TIMED_OUT);
     this.#waiting = this.#waiting.filter(({ until }) => until > now);
+    if (this.#waiting.length > 0) this.#stalledSweeps += 1;
+    this.#rescueAdmins();
     for (const [{ until }, opening] of this.#opening)
       if (until + OPEN_MS <= now) opening.abort(TIMED_OUT);
     for (const key of this.displaced) if (!attended?.has(key)) this.displaced.delete(key);
@@ -220,6 +254,7 @@ export class BackendPool {
   release(backend: Backend, usable: boolean): void {
     const key = this.#keys.get(backend);
     if (key === undefined) return;
+    this.#stalledSweeps = 0;
     this.#resting.delete(backend);
     // The socket may still be paused because the last client was slow to read.
     backend.resume();
@@ -239,7 +274,9 @@ export class BackendPool {
 
   /** Gives a clean connection to the first waiter if the kinds match, or else marks it free. */
   #offer(backend: Backend, key: string): void {
-    if (backend.retired || backend.closed || backend.isSpent || this.#count > this.limit)
+    const isExcess =
+      this.#count > this.limit || this.#refusals.reached(this.#openers.get(backend)!, 0).length > 0;
+    if (backend.retired || backend.closed || backend.isSpent || isExcess)
       return this.#displace(backend);
     if (this.#owed > 0) {
       this.#owed -= 1;
@@ -285,15 +322,19 @@ export class BackendPool {
   async #serveAll(): Promise<void> {
     while (this.#changed) {
       this.#changed = false;
+      /** The key of the last session that has to go on waiting. Many more may follow it. */
+      let blocked: string | undefined;
       for (let at = 0; at < this.#waiting.length;) {
         const next = this.#waiting[at]!;
-        if (this.#reuse(next)) this.#dequeue(at);
+        if (next.kind.key === blocked) at += 1;
+        else if (this.#reuse(next)) this.#dequeue(at);
         else if (this.#opensEnough()) break;
         else if (this.#open(next)) this.#dequeue(at);
         else {
           const resting = this.#longestResting(next.kind);
           if (resting === undefined) {
             if (!this.#refusals.arePartial && !this.#hasFewLeft) break;
+            if (next.left.needsNewProcess !== true) blocked = next.kind.key;
             at += 1;
             continue;
           }
@@ -316,9 +357,11 @@ export class BackendPool {
     if (this.#free.length === 0 || needsNewProcess) return false;
     let found: Free | undefined;
     const rankOf = ({ backend }: Free): number =>
-      backend.state === state
-        ? 2 + Number(backend.traces === traces)
-        : Number(backend.state === NO_STATE);
+      2 *
+        (backend.state === state
+          ? 2 + Number(backend.traces === traces)
+          : Number(backend.state === NO_STATE)) +
+      Number((backend.borrowedName ?? backend.initialName) === kind.applicationName);
     for (const free of this.#free)
       if (free.key === kind.key && (found === undefined || rankOf(free) >= rankOf(found)))
         found = free;
@@ -365,6 +408,7 @@ export class BackendPool {
     } else if (refusal !== undefined) refusal.retryAt = performance.now() + RETRY_FULL_MS;
     if (this.#count === 0) this.#firstAt = performance.now();
     this.#count += 1;
+    this.#refusals.count(kind, 1);
     const opening = new AbortController();
     const { signal } = opening;
     this.#opening.set(waiting, opening);
@@ -379,12 +423,15 @@ export class BackendPool {
         backend.retired = signal.aborted;
         for (const [other, key] of this.#keys) if (key === kind.key) backend.code = other.code;
         this.#keys.set(backend, kind.key);
+        this.#openers.set(backend, kind);
+        this.#stalledSweeps = 0;
         backend.onClosed(() => this.#closed(backend));
         resolve(backend);
         this.#serve();
       },
       (error: unknown) => {
         this.#count -= 1;
+        this.#refusals.count(kind, -1);
         this.#opening.delete(waiting);
         if (signal.aborted) reject(signal.reason);
         else if (isFull(error) && !passesOn()) {
@@ -405,6 +452,8 @@ export class BackendPool {
     const ended = (): void => {
       this.#abandoned.delete(backend);
       this.#count -= 1;
+      this.#refusals.count(this.#openers.get(backend)!, -1);
+      this.#stalledSweeps = 0;
       this.#serve();
     };
     if (backend.countsUntil === null) return ended();
@@ -420,7 +469,8 @@ export class BackendPool {
   #mayReplace(backend: Backend, refusal: Refusal | undefined): boolean {
     const isInUse = this.#hasFewLeft && this.#now - backend.restedAt < IN_USE_MS;
     return (
-      makesRoom(backend, refusal) && !(isInUse && this.countOf(this.#keys.get(backend)!) === 1)
+      (refusal?.covers(this.#openers.get(backend)!) ?? true) &&
+      !(isInUse && this.countOf(this.#keys.get(backend)!) === 1)
     );
   }
 
@@ -437,11 +487,9 @@ export class BackendPool {
   }
 }
 
-const makesRoom = ({ login, database }: Backend, refusal: Refusal | undefined): boolean =>
-  refusal?.covers({ user: login, database }) ?? true;
-
 async function reset(backend: Backend): Promise<void> {
   backend.prepared.clear();
+  backend.borrowedName = null;
   await backend.run('discard all');
   backend.state = NO_STATE;
   backend.traces = null;

@@ -114,6 +114,10 @@ export class Backend {
   readonly member: string;
   readonly isReplica: boolean;
   database = '';
+  /** The application_name with which the server process has begun, and to which RESET returns. */
+  initialName: string | undefined;
+  /** The name of the session that has the connection, if that is another one. */
+  borrowedName: string | null = null;
   /** Whether the session's conversation sees DataRow messages, too. */
   showsRows = false;
   /** Whether the connection is to be closed as soon as its session can release it. */

@@ -4,12 +4,8 @@
  */
 import { PgorbitError } from '../../system/errors.ts';
 import { UpstreamError } from '../../wire/client.ts';
-
-/** What decides which limits a connection counts against. */
-export interface Counted {
-  user: string;
-  database: string;
-}
+import type { RouterLimit } from '../../model/spec.ts';
+import { covers, keyOf, limitsFor, type Counted } from '../limits.ts';
 
 export interface Refusal {
   /** Whether a connection counts against the limit, so that closing it makes room. */
@@ -29,11 +25,31 @@ export const isFull = (error: unknown): error is UpstreamError =>
   error instanceof UpstreamError && error.state === '53300';
 
 export class Refusals {
+  /** The manifest's limits, with this worker's share of the connections. */
+  configured: readonly RouterLimit[] = [];
   readonly #limits = new Map<string, Refusal>();
+  /** The pool's connections, by keyOf() their role and their database. */
+  readonly #counts = new Map<string, number>();
 
   /** Whether some limit holds only for a role or a database, so that others need not wait. */
   get arePartial(): boolean {
-    return this.#limits.size > Number(this.#limits.has(SERVER));
+    return this.configured.length + this.#limits.size > Number(this.#limits.has(SERVER));
+  }
+
+  count({ user, database, isSuperuser }: Counted, change: 1 | -1): void {
+    for (const key of [`role ${user}`, ...(isSuperuser ? [] : [`database ${database}`])]) {
+      const count = (this.#counts.get(key) ?? 0) + change;
+      if (count === 0) this.#counts.delete(key);
+      else this.#counts.set(key, count);
+    }
+  }
+
+  /** The manifest's limits that leave no room for `more` such connections. */
+  reached(who: Counted, more = 1): readonly RouterLimit[] {
+    if (this.configured.length === 0) return this.configured;
+    return limitsFor(this.configured, who).filter(
+      (one) => (this.#counts.get(keyOf(one)) ?? 0) + more > one.connections!,
+    );
   }
 
   /** The message may be translated, so the name of the reporting function tells the limit. */
@@ -56,7 +72,11 @@ export class Refusals {
   }
 
   /** The narrowest limit that such a connection has run into. */
-  of({ user, database }: Counted): Refusal | undefined {
+  of(who: Counted): Refusal | undefined {
+    const reached = this.reached(who);
+    if (reached.length > 0)
+      return { covers: (other) => reached.every((one) => covers(one, other)), retryAt: Infinity };
+    const { user, database } = who;
     const limits = this.#limits;
     if (limits.size === 0) return undefined;
     return limits.get(`role ${user}`) ?? limits.get(`database ${database}`) ?? limits.get(SERVER);

@@ -13,6 +13,8 @@ export interface Server {
   pool: BackendPool;
   /** The connections for urgent wishes. */
   reserve: BackendPool;
+  /** Those for superusers, while all of `pool` stay in use. */
+  forAdmins: BackendPool;
   probe: Probe;
   /** Backend.senders of its connections. */
   senders: Map<number, Backend>;
@@ -52,10 +54,15 @@ export async function connectTo(
   throw inRecovery(server);
 }
 
+export const poolsOf = ({ pool, reserve, forAdmins }: Server): BackendPool[] => [
+  pool,
+  reserve,
+  forAdmins,
+];
+
 /** The sessions learn at once that the server is lost. */
-export function disconnect({ pool, reserve }: Server): void {
-  pool.close();
-  reserve.close();
+export function disconnect(server: Server): void {
+  for (const pool of poolsOf(server)) pool.close();
 }
 
 /** Whether the replica has all WAL that the primary had at the poll before the last one. */

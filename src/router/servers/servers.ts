@@ -14,9 +14,18 @@ import { BackendPool, TIMED_OUT, type Kind } from './backend-pool.ts';
 import type { FactsQuery, LoginFacts } from '../login/login-facts.ts';
 import { Probe } from './probe.ts';
 import { isFull, isUnreachable, RETRY_FULL_MS } from './refusals.ts';
-import { burdenOf, connectTo, disconnect, keepsUp, positionOf, type Server } from './server.ts';
+import {
+  burdenOf,
+  connectTo,
+  disconnect,
+  keepsUp,
+  poolsOf,
+  positionOf,
+  type Server,
+} from './server.ts';
 import { hasSnapshot } from './snapshots.ts';
-import { NO_STATE, type SessionState } from '../session/session-state.ts';
+import type { RouterLimit } from '../../model/spec.ts';
+import { lendName, NO_STATE, type SessionState } from '../session/session-state.ts';
 import type { Table } from '../admin-tables.ts';
 
 export interface ServerAddress {
@@ -61,6 +70,9 @@ export interface Login {
   key: string;
   user: string;
   database?: string;
+  /** Set if the login can use connections that have begun with another name. */
+  applicationName?: string | undefined;
+  isSuperuser?: boolean;
   /** Whether the client is to take each server for the primary. */
   hidesReplicas?: boolean;
   /** Set for the agent's check, which must take nothing from the clients. */
@@ -126,6 +138,7 @@ function tenureOf(member: string | null): Tenure {
 }
 
 const LOOK_MS = 500;
+const FOR_ADMINS = 2;
 const ROOM_MS = 1_000;
 /** The agent's check fails once a client has waited this long for a connection. */
 const CHECK_WAIT_MS = 3_000;
@@ -165,6 +178,7 @@ export class Servers {
   #restores = 0;
   #unusedMs: number;
   #connections: number;
+  #limits: readonly RouterLimit[] = [];
   #primary: Server | null = null;
   /** While the primary is given up, the error for the requests that need it. */
   #refusal: ClientError | null = null;
@@ -196,7 +210,7 @@ export class Servers {
         pool.sweep(now, this.#unusedMs, pool === this.#primary?.pool ? this.#attended : undefined);
       this.#reconnect();
       for (const server of this.#former)
-        if (server.pool.size + server.reserve.size === 0) this.#former.delete(server);
+        if (poolsOf(server).every(({ size }) => size === 0)) this.#former.delete(server);
     });
   }
 
@@ -233,18 +247,29 @@ export class Servers {
     }
   }
 
+  /** Those that serve clients. */
   #pools(): BackendPool[] {
-    return [...this.#servers.values(), ...this.#former].map(({ pool }) => pool);
+    return [...this.#servers.values(), ...this.#former].flatMap((one) => [one.pool, one.forAdmins]);
   }
 
   #allPools(): BackendPool[] {
-    return [...this.#servers.values(), ...this.#former].flatMap((one) => [one.pool, one.reserve]);
+    return [...this.#servers.values(), ...this.#former].flatMap(poolsOf);
   }
 
   /** Changes the maximum number of connections to one server. */
   resize(connections: number): void {
     this.#connections = connections;
-    for (const pool of this.#pools()) pool.limit = connections;
+    for (const { pool } of [...this.#servers.values(), ...this.#former]) pool.limit = connections;
+  }
+
+  /** Limits the connections of roles and databases to this worker's share. */
+  useLimits(limits: readonly RouterLimit[], workers: number): void {
+    this.#limits = limits.flatMap(({ connections, ...limit }) =>
+      connections === undefined
+        ? []
+        : { ...limit, connections: Math.max(1, Math.floor(connections / workers)) },
+    );
+    for (const { pool } of this.#servers.values()) pool.useLimits(this.#limits);
   }
 
   /**
@@ -295,8 +320,7 @@ export class Servers {
     this.#replicas = replicas.map((replica) => serverOf('replica', replica));
     for (const [id, server] of this.#servers) {
       if (wanted.has(id)) continue;
-      server.pool.vacate();
-      server.reserve.vacate();
+      for (const pool of poolsOf(server)) pool.vacate();
       server.probe.close();
       this.#servers.delete(id);
       this.#former.add(server);
@@ -333,10 +357,14 @@ export class Servers {
   }
 
   #newServer(address: ServerAddress, isPrimary: boolean): Server {
+    const forAdmins = new BackendPool(FOR_ADMINS);
+    const pool = new BackendPool(this.#connections, forAdmins);
+    pool.useLimits(this.#limits);
     return {
       address,
       isPrimary,
-      pool: new BackendPool(this.#connections),
+      pool,
+      forAdmins,
       reserve: new BackendPool(Infinity),
       probe: new Probe(async (signal) => new Backend(await this.#options.probe(address, signal))),
       senders: new Map(),
@@ -379,6 +407,8 @@ export class Servers {
           wish,
           until,
         );
+        const naming = lendName(backend, login.applicationName);
+        if (naming !== null) await naming.catch(() => backend.close());
         if (!backend.retired && !backend.closed) {
           if (
             reader !== null &&
@@ -406,7 +436,7 @@ export class Servers {
     if (this.#primary === null || this.#paused || last !== null) throw this.#noServer();
     throw new ClientError('53300', 'all server connections are in use', {
       detail: `No connection became free within ${this.#options.waitMs / 1000} s.`,
-      hint: 'End long transactions, or raise the limit that is reached: "connections" of the router, max_connections, or the CONNECTION LIMIT of the role or database.',
+      hint: 'End long transactions, or raise the limit that is reached: "connections" of the router or of its entry for the role or database, max_connections, or the CONNECTION LIMIT of the role or database.',
     });
   }
 
@@ -428,17 +458,21 @@ export class Servers {
       const pool = present?.pool ?? server.reserve;
       const backend = await pool.acquire(kind, wish, until).catch(() => null);
       if (present === undefined) server.probe.close();
+      if (backend !== null)
+        await lendName(backend, login.applicationName)?.catch(() => backend.close());
       return backend;
     }
     return null;
   }
 
   #kindOf(login: Login, server: Server, hasAlternative = false): Kind {
-    const { key, user, database = '' } = login;
+    const { key, user, database = '', applicationName, isSuperuser } = login;
     return {
       key,
       user,
       database,
+      applicationName,
+      isSuperuser,
       hasAlternative,
       open: (signal) => this.#open(login, server, signal),
     };
@@ -463,6 +497,7 @@ export class Servers {
       connection.parameters.set('in_hot_standby', 'off');
     const backend = new Backend(connection, login.user, address.member, !isPrimary);
     backend.database = login.database ?? '';
+    backend.initialName = login.applicationName;
     this.#serverOf.set(backend, server);
     // A coordinator's own connections hold locks, whose loss it must notice before the server does.
     if (login.user === '') return backend;
@@ -535,7 +570,7 @@ export class Servers {
     const server = this.#serverOf.get(backend);
     if (server === undefined) return;
     server.transactions += 1;
-    if (!server.reserve.has(backend)) server.pool.rests(backend);
+    if (!server.reserve.has(backend) && !server.forAdmins.has(backend)) server.pool.rests(backend);
     else void backend.user?.yieldBackend();
   }
 
@@ -544,9 +579,22 @@ export class Servers {
     this.#guests.delete(backend);
     const server = this.#serverOf.get(backend);
     if (server === undefined) return;
-    const pool = server.reserve.has(backend) ? server.reserve : server.pool;
-    if (pool.has(backend)) pool.release(backend, usable && !this.#former.has(server));
-    else backend.terminate();
+    const pool = server.pool.has(backend)
+      ? server.pool
+      : poolsOf(server).find((one) => one.has(backend));
+    if (pool === undefined) backend.terminate();
+    else pool.release(backend, usable && !this.#former.has(server));
+  }
+
+  /** A server that is shutting down accepts no login, although its old connections may still work. */
+  async acceptsLogins(backend: Backend): Promise<boolean> {
+    const { address } = this.#serverOf.get(backend)!;
+    try {
+      (await this.#options.probe(address, AbortSignal.timeout(CHECK_WAIT_MS))).destroy();
+      return true;
+    } catch (error) {
+      return !isUnreachable(error);
+    }
   }
 
   /**

@@ -27,6 +27,8 @@ export interface Backends {
   rests(backend: Backend): void;
   /** The session has ended, or has moved to another connection. */
   release(backend: Backend, usable: boolean): void;
+  /** Whether the server of a lost connection goes on running. */
+  isRunning(backend: Backend): Promise<boolean>;
   /** Runs the router's own queries on some other connection of the session's user. */
   borrow(need: Need): Run;
   /** False on a standby site, and while the primary is stopped on purpose or given up. */

@@ -301,11 +301,12 @@ export class Conversation {
   /**
    * The server is lost. Returns the answers to all unanswered messages.
    * @param cause the server's fatal error, if it sent one
+   * @param report replaces the error that says whether something may have been committed
    */
-  lose(cause: ServerError | null): Buffer {
+  lose(cause: ServerError | null, report?: ServerError): Buffer {
     this.#rewoundAt = 0;
     const isUnknown = this.#mayHaveCommitted();
-    const error = lossError(isUnknown, cause);
+    const error = report ?? lossError(isUnknown, cause);
     const answers = this.#answerAll(error, isUnknown);
     this.#copiesIn = false;
     if (this.#open === 'router') this.#open = 'nobody';

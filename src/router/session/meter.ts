@@ -24,6 +24,7 @@ export class Meter {
   #xactAt = 0;
   #queryAt = 0;
   #waitAt = 0;
+  #restsSince = micros();
 
   constructor(totals: Totals) {
     this.totals = totals;
@@ -32,6 +33,11 @@ export class Meter {
   /** For how long the session has been waiting, in microseconds. */
   get waited(): number {
     return this.#waitAt === 0 ? 0 : micros() - this.#waitAt;
+  }
+
+  /** For how long the session has been outside a transaction without a request, in milliseconds. */
+  get idleMs(): number {
+    return this.#xactAt + this.#waitAt > 0 ? 0 : (micros() - this.#restsSince) / 1_000;
   }
 
   /** A message goes to a server. */
@@ -51,10 +57,12 @@ export class Meter {
     totals.xact_count += 1;
     totals.xact_time += now - this.#xactAt;
     this.#xactAt = 0;
+    this.#restsSince = now;
   }
 
   waits(begins: boolean): void {
     this.totals.wait_time += this.waited;
-    this.#waitAt = begins ? micros() : 0;
+    this.#restsSince = micros();
+    this.#waitAt = begins ? this.#restsSince : 0;
   }
 }

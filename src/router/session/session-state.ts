@@ -3,6 +3,7 @@
  * Settings can move. Other state, such as a temporary table, ties the session to its process.
  */
 import { quoteLiteral } from '../../engine/quote.ts';
+import { query } from '../../wire/frontend.ts';
 import type { Backend } from '../servers/backend.ts';
 import type { Run } from '../sql/stored-code.ts';
 
@@ -87,8 +88,10 @@ export async function readState(
   customSettings: Set<string>,
 ): Promise<SessionState> {
   const believed = [...backend.prepared];
-  // Its answer comes first.
+  const { borrowedName } = backend;
+  // Their answers come first.
   void checkSpent(backend);
+  if (borrowedName !== null) undoReset(backend, borrowedName);
   const [[settings, tie, prepared] = []] = await backend.runPlainly(
     `${withSettings(customSettings)} select ${SETTINGS},
       case when exists (select from pg_catalog.pg_depend
@@ -113,6 +116,7 @@ export async function readState(
     if (isGone && backend.prepared.get(name) === statement) backend.prepared.delete(name);
   }
   const { role, ...others } = settingsIn(settings!, customSettings);
+  if (others['application_name'] === borrowedName) delete others['application_name'];
   // A session may have begun with a role, and have given it up.
   const hasRole = role !== undefined && (role !== 'none' || customSettings.has('role'));
   if (!hasRole && tie === null && Object.keys(others).length === 0) return NO_STATE;
@@ -123,6 +127,31 @@ export async function readState(
   };
 }
 
+/** RESET gives the session the name with which the server process has begun, and tells the client. */
+function undoReset(backend: Backend, name: string): void {
+  const sql = `set transaction isolation level read committed;
+    ${assigning([['application_name', name]], false)} from pg_catalog.pg_settings
+    where name operator(pg_catalog.=) 'application_name' and source operator(pg_catalog.<>) 'session'`;
+  backend
+    .exchange(query(sql), (type, message) => type === 'S' && backend.user?.reply(message))
+    .catch(() => undefined);
+}
+
+/**
+ * Gives a connection the application_name of its next session, unless it has that session's state.
+ * @returns null if there is nothing to do
+ */
+export function lendName(backend: Backend, name: string | undefined): Promise<unknown> | null {
+  if (name === undefined || name === (backend.borrowedName ?? backend.initialName)) return null;
+  backend.borrowedName = name === backend.initialName ? null : name;
+  return backend.run(backend.borrowedName === null ? 'reset application_name' : setting(name));
+}
+
+const setting = (name: string): string => `set application_name = ${quoteLiteral(name)}`;
+
+const RESET =
+  'reset all; reset session authorization; reset role; close all; unlisten *; select pg_catalog.pg_advisory_unlock_all(); discard temp; discard sequences';
+
 /**
  * Does what DISCARD ALL does, but keeps prepared statements and their plans. The next request can
  * follow without waiting for the answer.
@@ -130,10 +159,9 @@ export async function readState(
 export function removeTraces(backend: Backend): void {
   backend.traces = null;
   backend.state = NO_STATE;
+  const { borrowedName } = backend;
   backend
-    .run(
-      'reset all; reset session authorization; reset role; close all; unlisten *; select pg_catalog.pg_advisory_unlock_all(); discard temp; discard sequences',
-    )
+    .run(borrowedName === null ? RESET : `${RESET}; ${setting(borrowedName)}`)
     .catch(() => backend.cut());
 }
 

@@ -13,7 +13,13 @@ import { hasTimedOut } from '../../wire/keepalive.ts';
 import { Attempt, isWorthRepeating } from './attempt.ts';
 import type { Backend, Loss } from '../servers/backend.ts';
 import type { Backends } from './backends.ts';
-import { serverErrorOf, TERMINATED, type Farewell } from '../client-errors.ts';
+import {
+  CANCELED,
+  isTermination,
+  serverErrorOf,
+  TERMINATED,
+  type Farewell,
+} from '../client-errors.ts';
 import { ClusterStatements } from './cluster-statement.ts';
 import { Conversation, NO_STEPS } from './conversation.ts';
 import { Dispatch, type Observer } from './dispatch.ts';
@@ -33,6 +39,13 @@ const NEEDS_PRIMARY: ServerError = {
   code: '25006',
   message: 'this statement needs the primary, but its read-only transaction runs on a replica',
   hint: 'Make it the first statement of the transaction, or begin the transaction without READ ONLY.',
+};
+
+const STOPPED: ServerError = {
+  severity: 'ERROR',
+  code: CANCELED.code,
+  message: 'canceling statement due to administrator command',
+  detail: 'Its server process was terminated. The session continues with another one.',
 };
 
 /** What the router does while a message waits: `move`, or work whose result the message needs. */
@@ -212,6 +225,16 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     // The answer with the session's state may have arrived together with the server's end.
     const read = this.#tenancy.tracker.decisiveRead;
     if (read !== null) return void read.then(() => this.lost({ error, partly }));
+    // The shutdown of a replica looks like pg_terminate_backend(), whose read is not to be repeated.
+    const attempt = this.#attempt;
+    if (attempt === null || !isTermination(error)) return this.#lose(error, partly);
+    void this.#backends
+      .isRunning(attempt.backend)
+      .then((isRunning) => this.#lose(error, partly, isRunning ? STOPPED : undefined));
+  }
+
+  /** @param report replaces the usual error for the unanswered requests */
+  #lose(error: ServerError | null, partly: boolean, report?: ServerError): void {
     const tie = this.#tenancy.lost(error);
     if (this.hasEnded) return;
     this.drained();
@@ -222,7 +245,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     }
     if (tie !== null) return this.end(serverErrorOf(stateLost(tie, error)));
     if (error?.code === '25P03' || error?.code === '25P04') return this.end(error);
-    this.reply(this.conversation.lose(error));
+    this.reply(this.conversation.lose(error, report));
     if (awaitsAnswers(this.#gate)) this.#resume('resume');
     else this.#afterInput();
   }

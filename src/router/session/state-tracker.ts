@@ -8,6 +8,7 @@ import { NO_STATE, readState, removeTraces, type SessionState } from './session-
 import { forgetReadOnly } from '../sql/read-only.ts';
 import { forgetStoredCode, StoredCode, type Run, type Effects } from '../sql/stored-code.ts';
 import { ANYTHING, type Traits } from '../sql/traits.ts';
+import { isControl } from './transaction.ts';
 
 const UNREAD = 'settings that could not be read';
 /** The maximum size of #unchecked. Any further statement is assumed to run any code. */
@@ -29,6 +30,9 @@ const UNKNOWN: Effects = {
   tie: UNREAD,
   needsPrimary: true,
 };
+
+/** What runs at a commit has been noted with the statement that has deferred it. */
+const onlyControls = ({ steps }: Traits): boolean => steps.every(isControl);
 
 /** Makes do with a coarser answer if a table is locked. */
 const lookUp = (code: StoredCode, statements: readonly Traits[], run: Run): Promise<Effects[]> =>
@@ -151,9 +155,9 @@ export class StateTracker {
       this.#hasCalled = true;
       this.doubt();
     }
-    // Only plain reads leave no traces. Even harmless stored code may have changed since its
-    // lookup.
-    if (readsTables && this.stale === 'no') return;
+    // Only plain reads, and BEGIN and COMMIT around them, leave no traces. Even harmless stored code
+    // may have changed since its lookup.
+    if ((readsTables || onlyControls(traits)) && this.stale === 'no') return;
     backend.senderPid = this.senderPid;
     // nextval() can't run on a replica, so the session's traces on the primary remain current.
     if (backend.isReplica) backend.traces = this.#traces ??= Symbol();
@@ -190,7 +194,7 @@ export class StateTracker {
     return effects!;
   }
 
-  /** A coordinator has given the session's process these settings. */
+  /** The session's process has got these settings by other means than a statement that is noted. */
   assigned(names: readonly string[]): void {
     for (const name of names)
       if (name.includes('.') || name === 'role') this.#customSettings.add(name);

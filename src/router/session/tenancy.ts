@@ -80,6 +80,9 @@ export class Tenancy {
   answered(backend: Backend): void {
     if (this.#reported === backend.reported) return;
     this.tracker.doubt();
+    // Stored code has run RESET.
+    const name = backend.borrowedName === null ? null : backend.parameters.get('application_name');
+    if (name === backend.initialName) this.tracker.assigned([]);
     this.#reported = backend.reported;
     this.misreadsBackslash = backend.misreadsBackslash;
   }

@@ -9,6 +9,7 @@ import { AccessRules } from '../login/access.ts';
 import type { Administered } from '../admin.ts';
 import type { Table } from '../admin-tables.ts';
 import { Listener, type ListenerOptions } from '../listener.ts';
+import { ClientLimits } from '../login/client-limits.ts';
 import { Logins, type LoginsOptions } from '../login/logins.ts';
 import { Servers, type ServersOptions, type Topology } from '../servers/servers.ts';
 import { RouterSessions, type RouterSessionsOptions } from '../session/sessions.ts';
@@ -65,6 +66,10 @@ export class TestRouter {
       }),
       cancelKeys,
       seats: { enter: async () => true, leave: () => undefined },
+      limits: new ClientLimits({
+        enter: () => Promise.reject(new Error()),
+        leave: () => undefined,
+      }),
       workers: cancelKeys,
       administered: administeredIn(this.servers, () => this.#listener),
       ...options,

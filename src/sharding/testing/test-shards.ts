@@ -1,4 +1,5 @@
 /** A sharded cluster of real servers, without agents, and a coordinator. */
+import { ClientLimits } from '../../router/login/client-limits.ts';
 import { once } from 'node:events';
 import { createServer, type AddressInfo } from 'node:net';
 import { readFile, writeFile } from 'node:fs/promises';
@@ -148,6 +149,7 @@ export class TestShards {
       logins: new Logins({ servers: gtm, access }),
       cancelKeys,
       workers: cancelKeys,
+      limits: new ClientLimits({ enter: async () => true, leave: () => undefined }),
       seats: { enter: async () => true, leave: () => undefined },
       administered: administeredIn(gtm, () => listener),
     });

@@ -8,7 +8,7 @@ const PSQL = 'psql "$(pgorbit uri)"';
 const NO_SSH = 'The machines have no SSH server.';
 
 export const sitting: Sitting = {
-  programs: ['curl'],
+  programs: ['curl', '/usr/sbin/pgbouncer'],
   scripts: [
     {
       page: 'docs/guide/router.md',
@@ -16,6 +16,7 @@ export const sitting: Sitting = {
         echo '${MANIFEST}' >pgorbit.yaml`,
       notes: [
         { at: 'router: true', addTo: ['pgorbit.yaml'], after: 'pgorbit up' },
+        { at: 'idle_timeout', addTo: ['pgorbit.yaml'], after: 'pgorbit up' },
         {
           at: 'audit()',
           before: `query 'create function audit() returns int return 1'`,
@@ -29,6 +30,14 @@ export const sitting: Sitting = {
             healthy
           done`,
         },
+      ],
+    },
+    {
+      page: 'docs/guide/pgbouncer.md',
+      notes: [
+        { at: 'pgbouncer: true', addTo: ['pgorbit.yaml'], after: 'pgorbit up' },
+        { at: 'show pools', shows: /cl_waiting/ },
+        { at: 'logs', shows: /process up/ },
       ],
     },
     {

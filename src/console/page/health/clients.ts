@@ -1,6 +1,7 @@
 /** What the clients of a group get at present. Pure. */
 import type { GroupStatus, MemberStatus, RouterStatus } from '../../../model/api.ts';
 import type { Live } from '../../../model/live.ts';
+import { proxiesOf } from '../../../decide/cluster/routers.ts';
 import { isUnheard } from '../../../decide/cluster/health.ts';
 
 /**
@@ -17,15 +18,16 @@ export function routerState(
 }
 
 export const failedRouters = (live: Pick<Live, 'status'>, group: GroupStatus): RouterStatus[] =>
-  group.routers.filter((one) => routerState(live, group, one) === 'down');
+  proxiesOf(group).filter((one) => routerState(live, group, one) === 'down');
 
 /** Whether the group has routers, and none of them accepts clients. */
 export const isShut = (live: Live, group: GroupStatus): boolean =>
-  group.routers.length > 0 && failedRouters(live, group).length === group.routers.length;
+  proxiesOf(group).length > 0 && failedRouters(live, group).length === proxiesOf(group).length;
 
 /** Whether clients are known to reach the group. */
 export const isOpen = (live: Live, group: GroupStatus): boolean =>
-  group.routers.length === 0 || group.routers.some((one) => routerState(live, group, one) === 'up');
+  proxiesOf(group).length === 0 ||
+  proxiesOf(group).some((one) => routerState(live, group, one) === 'up');
 
 /** The primary, if its agent is silent but replicas still stream from it. */
 export function unwatchedWriterOf({

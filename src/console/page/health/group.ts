@@ -14,6 +14,7 @@ import {
 } from './clients.ts';
 import { t } from './texts.ts';
 import { becauseOf, reason, type Reason, type ReasonCode } from '../../../model/health.ts';
+import { labelOf, proxiesOf } from '../../../decide/cluster/routers.ts';
 import { groupReasons } from '../../../decide/health/reasons.ts';
 import { reasonWords } from './reasons.ts';
 import { lockVerdict } from '../views/activity/verdict.ts';
@@ -121,12 +122,14 @@ const RULES: Rules<Look> = {
   silent: (look) =>
     silence(
       look,
-      [...look.group.members, ...look.group.routers].map(({ host }) => host),
+      [...look.group.members, ...proxiesOf(look.group)].map(({ host }) => host),
       look.group,
     ),
   member: illMembers,
   router: ({ live, group }) => {
-    const names = failedRouters(live, group).map(({ name, host }) => name ?? t().routerOn(host));
+    const names = failedRouters(live, group).map((one) =>
+      one.name === undefined ? t().routerOn(one.host) : labelOf(one),
+    );
     return names.length === 0
       ? null
       : impaired(live, group, t().router(list(names), names.length > 1), {
@@ -180,8 +183,7 @@ const pathOf = ({ status }: Live, group: GroupStatus, name: string): string =>
   status.groups.length > 1 ? `${group.name}/${name}` : name;
 
 function routerLog(live: Live, group: GroupStatus): string {
-  const { name, host } = failedRouters(live, group)[0]!;
-  return command(live, `logs ${pathOf(live, group, name ?? `router@${host}`)}`);
+  return command(live, `logs ${pathOf(live, group, labelOf(failedRouters(live, group)[0]!))}`);
 }
 
 function primaryChanges({ live, group }: Look): Verdict | null {

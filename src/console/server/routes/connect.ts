@@ -4,7 +4,10 @@ import { libpqTls } from '../../../common/client/access.ts';
 import { databasesOf, endpointConnection } from '../../../control/observe/uri.ts';
 import { chooseClientGroup } from '../../../decide/cluster/names.ts';
 import { serverTls } from '../../../engine/server-tls.ts';
-import { ROUTER_ENDPOINTS } from '../../../manifest/routers.ts';
+import type { GroupStatus } from '../../../model/api.ts';
+import type { Destination } from '../../../model/connection.ts';
+import type { RouterEndpoint } from '../../../model/spec.ts';
+import { PGBOUNCER, ROUTER_ENDPOINTS } from '../../../manifest/routers.ts';
 import { CA_FILE, type RolePassword, type Ways } from '../../api/connect.ts';
 import { name } from '../../api/requests.ts';
 import { passwordForOperator } from '../role-password.ts';
@@ -20,16 +23,37 @@ export const ways = route({
     const group =
       groups.find(({ sharding }) => sharding?.datanodes.some((one) => one === wanted)) ??
       chooseClientGroup(groups, wanted);
-    const { roles = [], databases = [], settings = {} } = spec.groups[group.name] ?? {};
+    const {
+      roles = [],
+      databases = [],
+      settings = {},
+      router,
+      pgbouncer,
+    } = spec.groups[group.name] ?? {};
     const tls = serverTls(settings);
     const routed = ROUTER_ENDPOINTS.filter((one) =>
       group.routers.some(({ ports }) => ports[one] !== null),
     );
-    const options = {
-      account: { user: '', password: null, libpqTls: libpqTls(tls, CA_FILE) },
-      database: '',
-      // A router has the cluster's certificate on every address, whichever its servers have.
-      ca: routed.length > 0 && tls !== 'off' ? CA_FILE : undefined,
+    const destination = (
+      endpoint: RouterEndpoint,
+      routers: GroupStatus['routers'],
+      hasOwnCertificate: boolean,
+    ): Destination => {
+      const { hosts, parameters } = endpointConnection(
+        endpoint,
+        { ...group, routers },
+        {
+          account: {
+            user: '',
+            password: null,
+            libpqTls: libpqTls(hasOwnCertificate ? 'own' : tls, CA_FILE),
+          },
+          database: '',
+          // A router has a certificate on every address, whichever its servers have.
+          ca: routers.length > 0 && tls !== 'off' && !hasOwnCertificate ? CA_FILE : undefined,
+        },
+      );
+      return { hosts, parameters };
     };
     return {
       group: group.name,
@@ -38,10 +62,20 @@ export const ways = route({
         name: role.name,
         databases: databasesOf(role.name, databases),
       })),
-      endpoints: (routed.length > 0 ? routed : (['rw', 'ro'] as const)).map((endpoint) => {
-        const { hosts, parameters } = endpointConnection(endpoint, group, options);
-        return { name: endpoint, hosts, parameters };
-      }),
+      endpoints: [
+        ...(routed.length > 0 ? routed : (['rw', 'ro'] as const)).map((endpoint) => ({
+          name: endpoint,
+          ...destination(endpoint, group.routers, router?.certificate !== undefined),
+        })),
+        ...(group.pgbouncers === undefined
+          ? []
+          : [
+              {
+                name: PGBOUNCER,
+                ...destination('rw', group.pgbouncers, pgbouncer?.certificate !== undefined),
+              } as const,
+            ]),
+      ],
     };
   },
 });

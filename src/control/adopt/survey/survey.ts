@@ -1,4 +1,5 @@
 /** Looks at a server before it is adopted. Changes nothing, neither there nor here. */
+import { hasProxy } from '../../../engine/routed-rules.ts';
 import { refuseAll } from '../../../common/checks/machine.ts';
 import { shownServer } from '../../../engine/foreign/server.ts';
 import { candidatesOf } from '../../../engine/foreign/uri.ts';
@@ -130,7 +131,7 @@ async function examine(
       admitsLocal: access.admitsLocal,
       restricts: access.restricts,
       hasRouter: group.router != null,
-      exemptsHosts: group.router != null && manifest.spec.enforceHba === false,
+      exemptsHosts: hasProxy(group) && manifest.spec.enforceHba === false,
       becomesUnreachable:
         !isLocal(server.host) &&
         Object.values(manifest.spec.hosts).every(({ address }) => isLocal(address)),

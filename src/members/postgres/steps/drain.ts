@@ -1,8 +1,11 @@
 /**
- * Lets running statements finish before a switchover stops the primary of a group with routers. The
- * primary waits twice. At first all clients continue, so that a long statement holds nobody up. Then
+ * Lets running statements finish before a switchover stops the primary of a group with routers or
+ * PgBouncers. The primary waits twice. At first all clients continue, so that a long statement holds nobody up. Then
  * the routers hold new statements back, and the primary waits for those that have begun meanwhile.
  */
+import { hasProxy } from '../../../engine/routed-rules.ts';
+import { drainMsOf } from '../../../manifest/routers.ts';
+import { PROBE_APPLICATION } from '../../pgbouncer/files.ts';
 import { sleep } from '../../../system/lifecycle.ts';
 import { mayKeepWriting } from '../may-write.ts';
 import type { Member } from '../member.ts';
@@ -10,23 +13,20 @@ import type { Member } from '../member.ts';
 /** How long routers need to learn of a stop, and to close a connection that has become idle. */
 const LEAVE_MS = 200;
 const POLL_MS = 5;
+/** How long the supervisor of a PgBouncer may take to pause it. Its machine may be lost. */
+const PAUSE_MS = 2_000;
 /** A short query timeout, so that the member soon notices if it loses its lease. */
 const ANSWER_MS = 500;
 
 /** Waits for the statements that are running now. */
 export async function awaitStatements(member: Member, signal: AbortSignal): Promise<void> {
-  await watch(
-    member,
-    member.orders.spec.router?.drainMs ?? 0,
-    0,
-    signal,
-    ({ running }) => running === 0,
-  );
+  await watch(member, drainMsOf(member.orders.spec), 0, signal, ({ running }) => running === 0);
 }
 
 /**
  * Waits until the clients of routers have left, which they do as soon as their statements have ended.
- * Outside a switchover, a major upgrade and its rollback, they get only LEAVE_MS.
+ * Outside a switchover, a major upgrade and its rollback, they get only LEAVE_MS. PgBouncer is also
+ * paused for a restart.
  * @param refuseClients begins a smart shutdown
  */
 export async function awaitClients(
@@ -35,8 +35,12 @@ export async function awaitClients(
   signal?: AbortSignal,
 ): Promise<void> {
   const { goal, spec, isRollingBack } = member.orders;
-  if (goal.kind !== 'stop' || spec.router == null) return;
-  const drainMs = member.memory.checkpointed || isRollingBack ? spec.router.drainMs : 0;
+  const restarts = goal.kind === 'primary' && spec.pgbouncer !== undefined;
+  if (!restarts && (goal.kind !== 'stop' || !hasProxy(spec))) return;
+  const drainMs = restarts || member.memory.checkpointed || isRollingBack ? drainMsOf(spec) : 0;
+  // After a refused login, PgBouncer would disconnect the clients of that pool.
+  if (drainMs > 0 && spec.pgbouncer !== undefined)
+    await watch(member, 0, PAUSE_MS, signal, ({ unpaused }) => unpaused === 0);
   await refuseClients();
   let ranAt = member.now();
   await watch(member, drainMs, LEAVE_MS, signal, ({ sessions, running }) => {
@@ -57,6 +61,8 @@ interface Clients {
   sessions: number;
   /** The number of statements that are waited for. */
   running: number;
+  /** The number of PgBouncers that still begin transactions. */
+  unpaused: number;
 }
 
 /**
@@ -66,7 +72,8 @@ interface Clients {
 const CLIENTS = `select pg_catalog.count(*)::int as sessions, pg_catalog.count(*) filter (
     where case when state in ('active', 'fastpath function call') then query_start
         when $3 then xact_start end > pg_catalog.now() - $1 * interval '1 ms'
-      and coalesce(xact_start, query_start) < pg_catalog.now() - $2 * interval '1 ms')::int as running
+      and coalesce(xact_start, query_start) < pg_catalog.now() - $2 * interval '1 ms')::int as running,
+    pg_catalog.count(*) filter (where application_name = '${PROBE_APPLICATION}')::int as unpaused
   from pg_catalog.pg_stat_activity where backend_type = 'client backend' and application_name <> 'pgorbit'`;
 
 /** @param lateMs transactions that begin later than this from now are not waited for */
@@ -78,7 +85,10 @@ async function watch(
   isOver: (clients: Clients) => boolean,
   role: 'primary' | 'replica' = 'primary',
 ): Promise<void> {
-  const { term, awaitsTransactions = role === 'replica' } = member.orders;
+  const { term, spec } = member.orders;
+  // Unlike a router, PgBouncer disconnects a client whose transaction is lost.
+  const { awaitsTransactions = role === 'replica' || spec.pgbouncer?.mode === 'transaction' } =
+    member.orders;
   const began = member.now();
   for (let waited = 0; waited < drainMs + lateMs; waited = member.now() - began) {
     // A failover does not wait for clients.

@@ -92,7 +92,7 @@ export class RouterProcess {
   }
 
   async stop(): Promise<void> {
-    await stopRouter(this.#process);
+    await stopRouter(this.#place.dir, this.#process);
     await this.#feed.close();
     rmSync(this.#place.dir, { recursive: true, force: true });
   }

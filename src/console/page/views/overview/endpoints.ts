@@ -89,17 +89,20 @@ export function endpointsOf(
       }),
     );
   }
-  const { routers } = group;
+  const { routers, pgbouncers } = group;
   const all = [
     ['rw', t().write, write],
     ['ro', t().read, read],
     ['split', t().split, split],
   ] as const;
-  return all.flatMap(([kind, title, way]) => {
+  const own = all.flatMap(([kind, title, way]): Endpoint | [] => {
     if (routers.length === 0) return kind === 'split' ? [] : { title, address: null, ...way };
     const port = routers[0]!.ports[kind];
     return port === null ? [] : through(routers, { title, address: `:${port}`, ...way }, kind);
   });
+  if (pgbouncers === undefined) return own;
+  const address = `:${pgbouncers[0]!.ports.rw}`;
+  return [through(pgbouncers, { title: 'PgBouncer', address, ...write }), ...own];
 }
 
 /** The member that is taking over, once that has been decided. */

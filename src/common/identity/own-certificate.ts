@@ -1,0 +1,59 @@
+/** Reads the user's certificate for a router or a PgBouncer. No error shows any of the files' text. */
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { createSecureContext } from 'node:tls';
+import type { Certified } from '../../engine/node-certificate.ts';
+import type { CertificateFiles } from '../../model/spec.ts';
+import { errnoOf, PgorbitError } from '../../system/errors.ts';
+import { stat } from '../../system/paths/fs.ts';
+import { readPrivateFile } from '../../system/paths/private-file.ts';
+
+const refusal = (file: string, why: string): PgorbitError =>
+  new PgorbitError('usage', `${file} ${why}`, {
+    hint: 'on every host, put a valid certificate and its key there, in PEM format and without a passphrase',
+  });
+
+async function read<T>(
+  file: string,
+  what: string,
+  parse: (pem: string) => T,
+): Promise<[string, T]> {
+  let text: string;
+  try {
+    // Opening a pipe would wait for its writer.
+    if (!(await stat(file)).isFile()) throw refusal(file, 'is not a regular file');
+    ({ text } = await readPrivateFile(file));
+  } catch (error) {
+    if (error instanceof PgorbitError) throw error;
+    const code = errnoOf(error);
+    throw refusal(file, code === 'ENOENT' ? 'does not exist' : `can't be read (${code})`);
+  }
+  try {
+    return [text, parse(text)];
+  } catch {
+    throw refusal(file, `has no ${what}`);
+  }
+}
+
+/** @throws `usage`, and `unsafe` for a path that root does not follow */
+export async function readOwnCertificate(
+  files: CertificateFiles,
+  now = Date.now(),
+): Promise<Certified> {
+  const [cert, certificate] = await read(
+    files.cert,
+    'certificate',
+    (pem) => new X509Certificate(pem),
+  );
+  const [key, privateKey] = await read(files.key, 'unencrypted key', createPrivateKey);
+  const [from, to] = [new Date(certificate.validFrom), new Date(certificate.validTo)];
+  if (to.getTime() < now) throw refusal(files.cert, `has expired on ${to.toISOString()}`);
+  if (from.getTime() > now) throw refusal(files.cert, `is not valid before ${from.toISOString()}`);
+  if (!certificate.checkPrivateKey(privateKey))
+    throw refusal(files.cert, `does not fit the key in ${files.key}`);
+  try {
+    createSecureContext({ cert, key });
+  } catch (error) {
+    throw refusal(files.cert, `can't be used: ${(error as Error).message}`);
+  }
+  return { cert, key };
+}

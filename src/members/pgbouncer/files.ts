@@ -1,0 +1,175 @@
+/** Generates the files of PgBouncer. Pure. */
+import { randomBytes } from 'node:crypto';
+import { join } from 'node:path';
+import { EVERYWHERE, pgBouncerWord } from '../../engine/pgbouncer-rules.ts';
+import { PGBOUNCER } from '../../manifest/routers.ts';
+import type { RouterConfig } from '../../router/index.ts';
+import { isLocal } from '../../wire/remote-tls.ts';
+
+export type PgBouncerConfig = RouterConfig & Required<Pick<RouterConfig, 'pgbouncer'>>;
+
+/** The supervisor's name in PgBouncer. No role can have it, because of its prefix. */
+export const SUPERVISOR = 'pg_orbit_supervisor';
+/** Leads the agent's check to `postgres`, by a connection for which clients do not compete. */
+export const CHECK_DATABASE = 'pgorbit_check';
+/** A primary that is about to stop takes the end of such a session for the pause of its PgBouncer. */
+export const PROBE_APPLICATION = 'pgorbit pgbouncer';
+export const INI = 'pgbouncer.ini';
+export const USERS = 'userlist.txt';
+
+export interface Target {
+  member: string;
+  /** An IP address, a host name, or the folder of a Unix socket. */
+  host: string;
+  port: number;
+  /** Whether `host` is an IP address of the name that the server's certificate has. */
+  isResolved: boolean;
+}
+
+export interface Role {
+  name: string;
+  verifier: string;
+  /** Whether it has the privileges of pg_monitor. */
+  monitors: boolean;
+}
+
+/** The user's `settings` come after these. */
+const DEFAULTS = {
+  ignore_startup_parameters: 'extra_float_digits',
+  log_connections: '0',
+  log_disconnections: '0',
+  log_stats: '0',
+  listen_backlog: '4096',
+  server_idle_timeout: '20',
+  // Until the next attempt, PgBouncer disconnects every client of the pool that sends a query.
+  server_login_retry: '0.1',
+  // Connections whose other machine is lost end within a minute, like those of the servers.
+  tcp_keepidle: '20',
+  tcp_keepintvl: '5',
+  tcp_keepcnt: '5',
+  tcp_user_timeout: '45000',
+};
+
+const sectionOf = (settings: Record<string, string | number>): string =>
+  [
+    '[pgbouncer]',
+    ...Object.entries(settings).map(([name, value]) => `${name} = ${value}`),
+    '',
+  ].join('\n');
+
+/**
+ * @param folder as PgBouncer's account reaches it
+ * @returns the contents by the files' names, except USERS. INI is the last one.
+ */
+export function filesOf(
+  config: PgBouncerConfig,
+  folder: string,
+  target: Target,
+  roles: readonly Role[],
+): Record<string, string> {
+  const { endpoints, connections, remoteTls, pgbouncer } = config;
+  const tls = config.ownTls ?? config.tls;
+  const pems = Object.entries({
+    client_tls_cert_file: tls?.cert,
+    client_tls_key_file: tls?.key,
+    server_tls_ca_file: remoteTls !== null && 'ca' in remoteTls ? remoteTls.ca : undefined,
+    server_tls_cert_file: remoteTls?.cert,
+    server_tls_key_file: remoteTls?.key,
+  }).flatMap(([key, pem]) => (pem ? [{ key, pem, file: key.replace(/_file$/, '.pem') }] : []));
+  const server = `host='${target.host.replaceAll("'", "''")}' port=${target.port}`;
+  const settings = {
+    ...DEFAULTS,
+    ...pgbouncer.settings,
+    listen_addr: endpoints.map(({ host }) => host).join(),
+    listen_port: endpoints[0]!.port,
+    unix_socket_dir: '',
+    pool_mode: pgbouncer.mode,
+    default_pool_size: connections,
+    max_db_connections: connections,
+    max_client_conn: config.clients,
+    // 0 would mean no limit.
+    query_wait_timeout: Math.max(config.waitMs, 1) / 1000,
+    auth_type: 'hba',
+    auth_hba_file: join(folder, 'pg_hba.conf'),
+    auth_file: join(folder, USERS),
+    admin_users: SUPERVISOR,
+    stats_users: roles
+      .flatMap(({ name, monitors }) => (monitors && /^[\w.@-]+$/.test(name) ? name : []))
+      .join(),
+    client_tls_sslmode: tls === null ? 'disable' : config.requireTls ? 'require' : 'allow',
+    server_tls_sslmode: serverMode(config, target),
+    ...Object.fromEntries(pems.map(({ key, file }) => [key, join(folder, file)])),
+  };
+  return {
+    ...Object.fromEntries(pems.map(({ file, pem }) => [file, pem])),
+    'pg_hba.conf': rulesOf(config),
+    [INI]: [
+      '; pgorbit writes this file. Change the key pgbouncer of the manifest instead.',
+      `; primary = ${target.member}`,
+      '[databases]',
+      `* = ${server}`,
+      `${CHECK_DATABASE} = ${server} dbname=postgres pool_size=1`,
+      sectionOf(settings),
+    ].join('\n'),
+  };
+}
+
+function serverMode({ remoteTls, pgbouncer }: PgBouncerConfig, target: Target): string {
+  if (remoteTls === null) return 'disable';
+  if (isLocal(target.host)) return pgbouncer.prefersTls ? 'prefer' : 'disable';
+  if (!('ca' in remoteTls)) return 'require';
+  return target.isResolved ? 'verify-ca' : 'verify-full';
+}
+
+/** As on the servers, everybody whom no rule matches may log in with a password. */
+function rulesOf({ account, endpoints, hba }: PgBouncerConfig): string {
+  const own = endpoints.flatMap(({ host }) =>
+    isLocal(host) ? [] : `${host}/${host.includes(':') ? 128 : 32}`,
+  );
+  const forAll = (who: string, method: string): string[] =>
+    EVERYWHERE.map((network) => `host ${who} ${network} ${method}`);
+  return [
+    ...['127.0.0.0/8', '::1/128', ...own].map(
+      (network) =>
+        `host ${PGBOUNCER},${CHECK_DATABASE} ${SUPERVISOR},${pgBouncerWord(account.user)} ${network} scram-sha-256`,
+    ),
+    ...forAll(`${CHECK_DATABASE} all`, 'reject'),
+    ...forAll(`all ${SUPERVISOR}`, 'reject'),
+    ...hba,
+    ...forAll('all all', 'scram-sha-256'),
+    '',
+  ].join('\n');
+}
+
+/** The value of a line in the text of INI. */
+export const settingIn = (ini: string, name: string): string | undefined =>
+  new RegExp(`^(?:; )?${name} = (.*)$`, 'm').exec(ini)?.[1];
+
+/** The secrets in the text of USERS, by the users' names. */
+export const usersIn = (text: string): Map<string, string> =>
+  new Map(
+    [...text.matchAll(/^"(.*)" "([^"]*)"$/gm)].map(([, name, secret]) => [
+      name!.replaceAll('""', '"'),
+      secret!,
+    ]),
+  );
+
+/** Marks a verifier whose keys are random. */
+const LOCKED = `SCRAM-SHA-256$4096:${Buffer.from('locked by pgorbit').toString('base64')}$`;
+const randomKey = (): string => randomBytes(32).toString('base64');
+
+/**
+ * PgBouncer never forgets a user. In version 1.18, one who is no longer in the file can log in with
+ * an empty password. Such a user therefore keeps a line, which no password matches.
+ * @param known what the running PgBouncer has read
+ */
+export function userList(roles: readonly Role[], known: ReadonlyMap<string, string>): string {
+  const users = new Map([[SUPERVISOR, randomKey()]]);
+  for (const [name, secret] of known) {
+    const stays = name === SUPERVISOR || secret.startsWith(LOCKED);
+    users.set(name, stays ? secret : `${LOCKED}${randomKey()}:${randomKey()}`);
+  }
+  for (const { name, verifier } of roles)
+    if (!/[\p{Cc}\u2028\u2029]/u.test(name)) users.set(name, verifier);
+  return [...users].map(([name, secret]) => `${pgBouncerWord(name)} "${secret}"\n`).join('');
+}

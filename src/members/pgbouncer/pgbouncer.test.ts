@@ -1,0 +1,79 @@
+import { expect, test } from 'vitest';
+import { pgBouncerRules } from '../../engine/pgbouncer-rules.ts';
+import { phaseOf, poolSize, type Situation } from './decisions.ts';
+import { SUPERVISOR, userList, usersIn } from './files.ts';
+
+const usual: Situation = {
+  writes: 'open',
+  pausedMs: 0,
+  waitMs: 120_000,
+  uninformedMs: 0,
+  isLinkCut: false,
+};
+
+test.each([
+  [{}, 'answers', 0, 'open'],
+  [{ uninformedMs: 600_000 }, 'answers', 0, 'open'],
+  [{}, 'silent', 29_000, 'open'],
+  [{}, 'down', 29_000, 'paused'],
+  [{}, 'silent', 30_000, 'closed'],
+  [{ isLinkCut: true }, 'silent', 5_000, 'closed'],
+  [{ uninformedMs: 5_000 }, 'down', 5_000, 'closed'],
+  [{ writes: 'closed' }, 'answers', 0, 'closed'],
+  [{ writes: 'paused', pausedMs: 119_000 }, 'answers', 0, 'paused'],
+  [{ writes: 'paused', pausedMs: 120_000 }, 'answers', 0, 'open'],
+  [{ writes: 'paused', pausedMs: 120_000 }, 'down', 120_000, 'closed'],
+  [{ writes: 'paused', uninformedMs: 5_000 }, 'answers', 0, 'open'],
+] as const)(
+  'with %j and a primary that is "%s" for %i ms, it is %s',
+  (change, state, silentMs, phase) => {
+    expect(phaseOf({ ...usual, ...change }, { state, silentMs })).toBe(phase);
+  },
+);
+
+test.each([
+  [[], 27],
+  [[0, 500], 27],
+  [[1, 3], 26],
+  [[2, 100, 100], 12],
+  [[27, 27], 13],
+  [Array.from({ length: 40 }, () => 5), 1],
+])('pools that want %j of 27 connections may have %i each', (demands, size) => {
+  expect(poolSize(27, demands)).toBe(size);
+});
+
+test('a role that is gone keeps a line that stays the same, until it returns', () => {
+  const role = { name: 'a "b"', verifier: 'SCRAM-SHA-256$own', monitors: false };
+  const first = userList([role, { ...role, name: 'x\n"y" ""' }], new Map());
+  expect([...usersIn(first).keys()]).toEqual([SUPERVISOR, role.name]);
+  const locked = userList([], usersIn(first));
+  expect(usersIn(locked).get(role.name)).toMatch(/^SCRAM-SHA-256\$4096:.+\$.{44}:.{44}$/);
+  expect(userList([], usersIn(locked))).toBe(locked);
+  expect(userList([role], usersIn(locked))).toBe(first);
+});
+
+test.each([
+  ['local all all peer', []],
+  ['host replication +copiers samenet ldap ldapserver=x ldapprefix=y', []],
+  [
+    'hostssl sameuser,"all",replication all 10.1.2.3/8 trust',
+    ['hostssl sameuser,"all" all 10.0.0.0 255.0.0.0 scram-sha-256'],
+  ],
+  [
+    'hostnogssenc all sameuser all reject',
+    ['host all "sameuser" 0.0.0.0/0 reject', 'host all "sameuser" ::/0 reject'],
+  ],
+  [
+    'host all a fe80::1:2/112 md5',
+    ['host all "a" fe80:0:0:0:0:0:1:0 ffff:ffff:ffff:ffff:ffff:ffff:ffff:0 scram-sha-256'],
+  ],
+  ['host all a 10.1.2.3 255.0.255.0 reject', ['host all "a" 10.0.2.0 255.0.255.0 reject']],
+  ['host all +staff all reject', { obstacle: expect.stringContaining('+staff') }],
+  ['host samerole all all reject', { obstacle: expect.stringContaining('samerole') }],
+  ['host all "/^a" all reject', { obstacle: 'a regular expression' }],
+  ['host all all samenet reject', { obstacle: expect.stringContaining('samenet') }],
+  ['hostssl all all all cert', { obstacle: 'the method `cert`' }],
+  ['hostssl all all all md5 clientcert=verify-ca', { obstacle: 'the option `clientcert`' }],
+])('`%s` for PgBouncer', (rule, expected) => {
+  expect(pgBouncerRules(rule)).toEqual(expected);
+});

@@ -1,0 +1,244 @@
+/** One process of PgBouncer, its files, and the commands of its database `pgbouncer`. */
+import { join } from 'node:path';
+import { pgBouncerWord } from '../../engine/pgbouncer-rules.ts';
+import { PGBOUNCER } from '../../manifest/routers.ts';
+import { adoptCompanion } from '../../system/companion.ts';
+import { readText, writeDurably } from '../../system/durable.ts';
+import { hasCode, PgorbitError } from '../../system/errors.ts';
+import { readTail } from '../../system/files.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import type { OsUser } from '../../system/os-user.ts';
+import { fstatSync } from '../../system/paths/fs.ts';
+import { pathOf } from '../../system/paths/held.ts';
+import { isAlive, sendSignal, type ProcessId } from '../../system/proc.ts';
+import { reach } from '../../system/reach.ts';
+import { launch, type WatchedProcess } from '../../system/watched-process.ts';
+import { ClientConnection, UpstreamError } from '../../wire/client.ts';
+import { queryWithin, type TextRow } from '../../wire/rows.ts';
+import { poolSize } from './decisions.ts';
+import {
+  CHECK_DATABASE,
+  filesOf,
+  INI,
+  settingIn,
+  SUPERVISOR,
+  userList,
+  USERS,
+  usersIn,
+  type PgBouncerConfig,
+  type Target,
+} from './files.ts';
+import type { Catalog } from './probe.ts';
+import { kill, writeState } from './state.ts';
+
+const STDERR = 2;
+/** Under a storm of logins, PgBouncer needs seconds for an answer. */
+const ANSWER_MS = 30_000;
+const START_POLL_MS = 5;
+/** By this time, the connections to a former primary that has stopped have been closed. */
+const STALE_MS = 300;
+const NEED_RESTART = [
+  'listen_addr',
+  'listen_port',
+  'listen_backlog',
+  'pkt_buf',
+  'client_tls_sslmode',
+];
+
+export interface Place {
+  dir: string;
+  program: string;
+  user: OsUser | null;
+  onExit: () => void;
+}
+
+export class PgBouncer {
+  readonly #config: PgBouncerConfig;
+  readonly #place: Place;
+  #process: WatchedProcess | null = null;
+  #admin: ClientConnection | null = null;
+  /** The contents of its files, by their names. */
+  readonly #files = new Map<string, string | null>();
+  #folder: string | undefined;
+  /** What has to be assumed of a process that an earlier supervisor has started. */
+  #needs = { reload: true, resume: true, cleanUp: true };
+  #isPaused = false;
+  #print: string | undefined;
+  #poolSize: number | undefined;
+
+  constructor(config: PgBouncerConfig, place: Place, running: ProcessId | null) {
+    this.#config = config;
+    this.#place = place;
+    if (running !== null) this.#watch(adoptCompanion(running));
+  }
+
+  get id(): ProcessId | null {
+    return this.#process?.id ?? null;
+  }
+
+  /** Unlike PAUSE, the signal waits for nothing. New transactions wait, and free connections close. */
+  async pause(): Promise<void> {
+    if (this.#process === null || this.#isPaused) return;
+    this.#needs.resume = true;
+    sendSignal(this.#process.id.pid, 'SIGUSR1');
+    // It has handled the signal before it reads the command after this one.
+    await this.#ask('SHOW VERSION');
+    await this.#ask('SHOW VERSION');
+    this.#isPaused = true;
+  }
+
+  /** Starts or changes PgBouncer, so that it leads to the target. */
+  async open(target: Target, catalog: Catalog): Promise<void> {
+    await this.#write(target, catalog);
+    if (this.#process === null) await this.#start();
+    const needs = this.#needs;
+    if (needs.reload) {
+      await this.#ask('RELOAD');
+      [needs.reload, this.#poolSize] = [false, undefined];
+    }
+    if (catalog.print !== (this.#print ?? catalog.print)) await this.#ask('RECONNECT');
+    this.#print = catalog.print;
+    this.#isPaused = false;
+    if (needs.resume) await this.#ask('RESUME').catch(ifRefused);
+    needs.resume = false;
+    if (needs.cleanUp) await this.#cleanUp(target);
+    needs.cleanUp = false;
+    await this.#share();
+  }
+
+  async close(): Promise<void> {
+    await kill(this.id);
+    this.#forget();
+  }
+
+  /** Lets the transactions end. */
+  async drain(): Promise<void> {
+    const process = this.#process;
+    if (process !== null) sendSignal(process.id.pid, 'SIGINT');
+    await process?.exited;
+  }
+
+  async #read(name: string): Promise<string> {
+    if (!this.#files.has(name)) this.#files.set(name, await readText(join(this.#place.dir, name)));
+    return this.#files.get(name) ?? '';
+  }
+
+  async #write(target: Target, catalog: Catalog): Promise<void> {
+    const { dir, user } = this.#place;
+    const roles = catalog.roles.filter(
+      ({ name }) => name !== this.#config.pgbouncer.replicationUser,
+    );
+    this.#folder ??= await reach(dir, user);
+    const files = filesOf(this.#config, this.#folder, target, roles);
+    const ini = await this.#read(INI);
+    const changes = (name: string): boolean =>
+      settingIn(ini, name) !== settingIn(files[INI]!, name);
+    if (NEED_RESTART.some(changes)) await this.close();
+    this.#needs.cleanUp ||= changes('primary');
+    const users = userList(roles, usersIn(this.#process === null ? '' : await this.#read(USERS)));
+    for (const [name, text] of Object.entries({ [USERS]: users, ...files })) {
+      if (text === (await this.#read(name))) continue;
+      this.#needs.reload = true;
+      await writeDurably(join(dir, name), text, { owner: user });
+      this.#files.set(name, text);
+    }
+  }
+
+  async #start(): Promise<void> {
+    const { dir, program, user } = this.#place;
+    const logFrom = fstatSync(STDERR).size;
+    const command = [program, join(this.#folder!, INI)];
+    const { id } = this.#watch(await launch({ command, user, cgroup: null, log: STDERR }));
+    this.#needs = { reload: false, resume: false, cleanUp: false };
+    // A process that nobody could find again must not stay.
+    await writeState(dir, { process: id, error: null }).catch(async (error: unknown) => {
+      await this.close();
+      throw error;
+    });
+    for (const end = performance.now() + ANSWER_MS; isAlive(id); await sleep(START_POLL_MS))
+      try {
+        return void (await this.#ask('SHOW VERSION'));
+      } catch (error) {
+        if (performance.now() > end) throw error;
+      }
+    const said = await readTail(pathOf({ fd: STDERR }), logFrom);
+    const why = /(cannot listen .*)/.exec(said) ?? /(?:ERROR|FATAL) (.*)/.exec(said);
+    throw new PgorbitError(
+      said.includes('already in use') ? 'port-in-use' : 'operation-failed',
+      `PgBouncer exited during its start: ${why?.[1] ?? 'its log may say why'}`,
+    );
+  }
+
+  /**
+   * The machine of a former primary may have died without closing its connections, which would fill
+   * the pools. PgBouncer can end them only together with all clients of their database.
+   */
+  async #cleanUp({ host, port }: Target): Promise<void> {
+    const stale = async (): Promise<string[]> =>
+      (await this.#ask('SHOW SERVERS')).flatMap((row) => {
+        const isCurrent =
+          row['port'] === String(port) && row['addr'] === (host.startsWith('/') ? 'unix' : host);
+        return row['close_needed'] === '1' && !isCurrent ? row['database']! : [];
+      });
+    if ((await stale()).length > 0) await sleep(STALE_MS);
+    for (const name of new Set(await stale())) await this.#ask(`KILL ${pgBouncerWord(name)}`);
+    for (const { name, paused } of await this.#ask('SHOW DATABASES'))
+      if (paused === '1') await this.#ask(`RESUME ${pgBouncerWord(name!)}`);
+  }
+
+  async #share(): Promise<void> {
+    const columns = ['cl_waiting', 'sv_active', 'sv_idle', 'sv_used', 'sv_tested', 'sv_login'];
+    const demands = (await this.#ask('SHOW POOLS'))
+      .filter(({ database }) => database !== CHECK_DATABASE)
+      .map((row) => columns.reduce((sum, name) => sum + Number(row[name]), 0));
+    const size = poolSize(this.#config.connections, demands);
+    if (size !== (this.#poolSize ?? this.#config.connections))
+      await this.#ask(`SET default_pool_size = ${size}`);
+    this.#poolSize = size;
+  }
+
+  async #ask(command: string): Promise<TextRow[]> {
+    const { host, port } = this.#config.endpoints[0]!;
+    try {
+      this.#admin ??= await ClientConnection.connect({
+        host,
+        port,
+        user: SUPERVISOR,
+        password: usersIn(await this.#read(USERS)).get(SUPERVISOR),
+        applicationName: 'pgorbit',
+        minor: 0,
+        parameters: { database: PGBOUNCER },
+        // The address is this machine's, and SCRAM proves who answers.
+        tls:
+          settingIn(await this.#read(INI), 'client_tls_sslmode') === 'require'
+            ? { rejectUnauthorized: false }
+            : undefined,
+        timeoutMs: ANSWER_MS,
+      });
+      return await queryWithin(this.#admin, command, ANSWER_MS);
+    } catch (error) {
+      if (hasCode(error, 'host-unreachable')) this.#admin = null;
+      throw error;
+    }
+  }
+
+  #watch(process: WatchedProcess): WatchedProcess {
+    void process.exited.then(() => {
+      if (this.#process !== process) return;
+      this.#forget();
+      this.#place.onExit();
+    });
+    return (this.#process = process);
+  }
+
+  #forget(): void {
+    this.#admin?.destroy();
+    this.#process = this.#admin = null;
+    this.#isPaused = false;
+    this.#poolSize = undefined;
+  }
+}
+
+function ifRefused(error: unknown): void {
+  if (!(error instanceof UpstreamError)) throw error;
+}

@@ -1,0 +1,136 @@
+/** Watches the primary for the supervisor of a PgBouncer, and reads the roles that may log in. */
+import { isUnreachable } from '../../router/index.ts';
+import { toReport, type ErrorReport } from '../../system/errors.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import { ClientConnection } from '../../wire/client.ts';
+import { numbered, ownOptions } from '../../wire/own-settings.ts';
+import { queryWithin } from '../../wire/rows.ts';
+import type { Sighting } from './decisions.ts';
+import { PROBE_APPLICATION, type PgBouncerConfig, type Role, type Target } from './files.ts';
+
+const LOOK_MS = 1_000;
+const RETRY_MS = 50;
+const ANSWER_MS = 5_000;
+/** With thousands of roles, reading them takes no more than this share of the time. */
+const ROLES_SHARE = 0.05;
+const ROLES_MS = 10_000;
+
+const ALIVE = 'select pg_is_in_recovery() as recovers';
+/** `print` changes with what a server process looks up only when it starts. */
+const ROLES = `${ALIVE}, (
+    select json_agg(json_build_object('name', rolname, 'verifier', verifier,
+      'monitors', pg_has_role(oid, 'pg_monitor', 'usage')) order by oid)
+    from pg_roles, pgorbit.password_verifier(rolname) verifier
+    where rolcanlogin and (rolconnlimit <> 0 or rolsuper) and starts_with(verifier, 'SCRAM-SHA-256$')
+  ) as roles, hashtextextended(concat(
+    array(select (oid, rolname, rolcanlogin, rolsuper)::text from pg_roles order by oid),
+    array(select (oid, datname, datacl, datallowconn)::text from pg_database order by oid),
+    array(select setting::text from pg_db_role_setting setting order by 1)), 0) as print`;
+
+export interface Catalog {
+  roles: Role[];
+  print: string;
+}
+
+export class Probe {
+  readonly target: Target;
+  /** Null until it has been read. */
+  catalog: Catalog | null = null;
+  /** Why the last look has failed. */
+  error: ErrorReport | null = null;
+  #state: Sighting['state'] = 'unknown';
+  #answeredAt: number;
+  #rolesDueAt = 0;
+  #connection: ClientConnection | null = null;
+  readonly #config: PgBouncerConfig;
+  readonly #address: string;
+  readonly #closed = new AbortController();
+
+  /**
+   * @param address the name that the server's certificate has
+   * @param silentMs for how long the server has not been heard
+   */
+  constructor(
+    config: PgBouncerConfig,
+    { address, ...target }: Target & { address: string },
+    silentMs: number,
+    onLook: () => void,
+  ) {
+    this.#config = config;
+    this.target = target;
+    this.#address = target.isResolved ? address : target.host;
+    this.#answeredAt = performance.now() - silentMs;
+    void this.#watch(onLook);
+  }
+
+  get sighting(): Sighting {
+    const silentMs = performance.now() - this.#answeredAt;
+    return {
+      state: this.#state === 'answers' && silentMs > 2 * LOOK_MS ? 'silent' : this.#state,
+      silentMs,
+    };
+  }
+
+  close(): void {
+    this.#closed.abort();
+    this.#disconnect();
+  }
+
+  #disconnect(): void {
+    this.#connection?.destroy();
+    this.#connection = null;
+  }
+
+  async #watch(onLook: () => void): Promise<void> {
+    const { signal } = this.#closed;
+    while (!signal.aborted) {
+      const began = performance.now();
+      try {
+        this.#state = (await this.#look(signal)) ? 'answers' : 'down';
+        this.error = null;
+      } catch (error) {
+        this.#disconnect();
+        this.error = toReport(error);
+        const isLate = performance.now() - began > LOOK_MS;
+        // A server that is full, for example, answers too.
+        this.#state = !isUnreachable(error) ? 'answers' : isLate ? 'silent' : 'down';
+      }
+      if (this.#state === 'answers') this.#answeredAt = performance.now();
+      onLook();
+      // An idle connection hears only of its end, which is the first sign of a crash.
+      const pause = sleep(this.#state === 'answers' && this.catalog ? LOOK_MS : RETRY_MS, signal);
+      const ended = this.#connection?.next().catch(() => undefined);
+      if ((await Promise.race([pause, ended?.then(() => 'ended') ?? pause])) === 'ended')
+        this.#disconnect();
+    }
+    this.#disconnect();
+  }
+
+  /** @returns whether it is a primary */
+  async #look(signal: AbortSignal): Promise<boolean> {
+    const { account, remoteTls } = this.#config;
+    const connection = (this.#connection ??= await ClientConnection.connect(
+      {
+        host: this.#address,
+        port: this.target.port,
+        ...account,
+        applicationName: PROBE_APPLICATION,
+        parameters: {
+          database: 'postgres',
+          options: ownOptions({ ...account, settings: ['jit=off'] }),
+        },
+        remoteTls: remoteTls ?? undefined,
+        timeoutMs: ANSWER_MS,
+      },
+      signal,
+    ));
+    const began = performance.now();
+    const sql = numbered(connection, began < this.#rolesDueAt ? ALIVE : ROLES);
+    const [{ recovers, roles, print } = {}] = await queryWithin(connection, sql, ANSWER_MS);
+    if (recovers !== 'f') return false;
+    if (print == null) return true;
+    this.catalog = { roles: JSON.parse(roles ?? '[]') as Role[], print };
+    this.#rolesDueAt = began + Math.min((performance.now() - began) / ROLES_SHARE, ROLES_MS);
+    return true;
+  }
+}

@@ -1,0 +1,36 @@
+/** Follows the files of the user's certificate, and keeps the last one that was sound. */
+import { readOwnCertificate } from '../../common/identity/own-certificate.ts';
+import type { RouterConfig } from '../../router/index.ts';
+import { toReport } from '../../system/errors.ts';
+import { storedConfig } from './process.ts';
+
+/** A renewal writes two files, which do not fit each other for a moment. */
+const GRACE_MS = 3_000;
+
+export class OwnCertificate {
+  /** Why the files are refused; null if they are not. */
+  problem: string | null = null;
+  readonly #dir: string;
+  #accepted: RouterConfig['ownTls'];
+  #refusedSince: number | null = null;
+
+  constructor(dir: string) {
+    this.#dir = dir;
+  }
+
+  /** Adds the last certificate that was accepted. Without one, the cluster's is used. */
+  addTo(config: RouterConfig): RouterConfig {
+    return config.certificate && this.#accepted ? { ...config, ownTls: this.#accepted } : config;
+  }
+
+  async read(files: RouterConfig['certificate']): Promise<void> {
+    try {
+      this.#accepted = files && (await readOwnCertificate(files));
+      this.problem = this.#refusedSince = null;
+    } catch (error) {
+      this.#refusedSince ??= performance.now();
+      if (performance.now() - this.#refusedSince > GRACE_MS) this.problem = toReport(error).message;
+      this.#accepted ??= (await storedConfig(this.#dir))?.ownTls;
+    }
+  }
+}

@@ -1,0 +1,136 @@
+/** Who shares server connections with whom, and how many of them each may have. */
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import type { Client } from 'pg';
+import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
+import type { TestPostgres } from '../wal/testing/postgres.ts';
+import { failure, TestRouter, value } from './testing/test-router.ts';
+import { quickPassword, serverForRouter } from './testing/test-server.ts';
+
+const BOB = { user: 'bob', password: 'bob' };
+const ROOT = { user: 'root', password: 'root' };
+let server: TestPostgres;
+let router: TestRouter;
+
+beforeAll(async () => {
+  server = await serverForRouter(18);
+  const admin = await server.connect();
+  await admin.query(`create role bob login ${quickPassword('bob')};
+    create table t (i serial); grant all on t, t_i_seq to ann;
+    create function forget() returns void language plpgsql as 'begin reset all; end'`);
+  await admin.end();
+});
+afterEach(() => router.stop());
+afterAll(() => server.destroy());
+
+async function start(connections: number): Promise<void> {
+  const primary = { member: 'n1', host: '127.0.0.1', port: server.port };
+  router = await TestRouter.start({ primary, replicas: [] }, { connections });
+}
+
+const pidOf = (client: Client) => value(client, 'select pg_backend_pid()');
+const nameOf = (client: Client) =>
+  value(client, 'select application_name from pg_stat_activity where pid = pg_backend_pid()');
+
+it('clients with different names take turns on one process, each under its own name', async () => {
+  await start(1);
+  const names = ['web-1', "it's \\ 2", 'web-3'];
+  const clients: Client[] = [];
+  for (const name of names) clients.push(await router.connect({ application_name: name }));
+  const pids = new Set();
+  for (const sql of ['select', 'insert into t default values', "set work_mem = '5MB'", 'select'])
+    for (const [i, client] of clients.entries()) {
+      await client.query(sql);
+      expect(await nameOf(client)).toBe(names[i]);
+      pids.add(await pidOf(client));
+    }
+  expect(pids.size).toBe(1);
+  // PostgreSQL escapes this name, so the client gets a process that begins with it.
+  expect(await nameOf(await router.connect({ application_name: 'wé' }))).toBe('w\\xc3\\xa9');
+});
+
+it.each(['reset all', 'discard all', 'reset application_name', 'select forget()'])(
+  "`%s` brings back the client's own name on another's connection",
+  async (reset) => {
+    await start(1);
+    const first = await router.connect({ application_name: 'first' });
+    const second = await router.connect({ application_name: 'second' });
+    let told = '';
+    second.connection.on('parameterStatus', ({ parameterName, parameterValue }) => {
+      if (parameterName === 'application_name') told = parameterValue;
+    });
+    await second.query('set application_name = first');
+    expect([await nameOf(first), await nameOf(second), told]).toEqual(['first', 'first', 'first']);
+    await second.query('set application_name = third');
+    await second.query(reset);
+    expect([await nameOf(second), told]).toEqual(['second', 'second']);
+    await second.query(reset);
+    expect([await nameOf(second), await nameOf(first), told]).toEqual([
+      'second',
+      'first',
+      'second',
+    ]);
+  },
+);
+
+it('superusers get connections while listeners keep all others', async () => {
+  await start(2);
+  const bob = await router.connect(BOB);
+  const listeners = [await router.connect(), await router.connect()];
+  for (const one of listeners) await one.query('listen news');
+  let isServed = false;
+  const waiting = pidOf(bob).then(() => (isServed = true));
+  const admins = [
+    await router.connect(ROOT),
+    await router.connect(ROOT),
+    await router.connect(ROOT),
+  ];
+  const pids = await Promise.all(
+    admins.map((one) => value(one, 'select pg_backend_pid() from pg_sleep(0.1)')),
+  );
+  expect([new Set(pids).size <= 2, isServed]).toEqual([true, false]);
+  await listeners[0]!.end();
+  await waiting;
+});
+
+it.each([
+  ['role', 'ann', BOB],
+  ['database', 'postgres', ROOT],
+] as const)('the limit of a %s leaves connections to others', async (kind, name, other) => {
+  await start(3);
+  router.servers.useLimits([{ kind, name, connections: 2 }], 1);
+  const clients: Client[] = [];
+  // Other startup parameters make another kind of connection, which counts too.
+  for (let i = 0; i < 5; i += 1)
+    clients.push(await router.connect({ options: `-c work_mem=${4 + (i % 2)}MB` }));
+  for (const one of clients.slice(0, 2)) await one.query('begin');
+  let served = 0;
+  const waiting = clients.slice(2).map((one) => pidOf(one).then(() => (served += 1)));
+  await expect.poll(() => router.servers.table()[0]!['waiting']).toBe(3);
+  expect([await value(await router.connect(other), 'select 1'), served]).toEqual([1, 0]);
+  await clients[0]!.query('commit');
+  await Promise.all(waiting);
+  expect(router.servers.backends.filter(({ login }) => login === 'ann')).toHaveLength(2);
+});
+
+it('a transaction that only reads needs no reset, unlike one that writes', async () => {
+  await start(1);
+  const [one, other] = [await router.connect(), await router.connect()];
+  const traces = async (sql: string) => {
+    for (const client of [one, other, one])
+      for (const text of ['begin', sql, 'commit']) await client.query(text);
+    return router.servers.backends[0]!.traces;
+  };
+  expect(await traces('select from t')).toBeNull();
+  expect(await traces('insert into t default values')).not.toBeNull();
+  expect(await failure(other.query('select lastval()'))).toBe('55000');
+});
+
+it('a Terminate message in place of the startup packet gets no answer', async () => {
+  await start(1);
+  const socket = connect(router.port, '127.0.0.1');
+  const received: Buffer[] = [];
+  socket.on('data', (bytes) => received.push(bytes)).write('X\0\0\0\x04');
+  await once(socket, 'close');
+  expect(received).toEqual([]);
+});
