@@ -38,8 +38,9 @@ export const bench: Bench = {
     const rounds = roundsOf(context, 3);
     const ours = await TestCluster.open();
     say('starting both stacks');
+    const pgorbit = await startPgorbit(ours);
     const stacks = [
-      await startPgorbit(ours),
+      pgorbit,
       await startPatroni(await TestCluster.open(), await tunedSettings(ours)),
     ];
     for (const { uris } of stacks) await initialise(Object.values(uris)[0]!, quick ? 2 : SCALE);
@@ -61,10 +62,14 @@ export const bench: Bench = {
       }
     }
     const ratios = ratiosOf(rows);
-    say('idle');
-    await sleep(quick ? 0 : 2 * IDLE_S * 1000);
-    for (const round of rounds)
-      rows.push(...(await Promise.all(stacks.map((stack) => idle(stack, round, quick)))));
+    for (const key of quick ? (['router'] as const) : (['router', 'pgbouncer'] as const)) {
+      say(`idle, with only the ${key}`);
+      await pgorbit.keepOnly(key);
+      const measured = key === 'router' ? stacks : [{ ...pgorbit, name: 'pgorbit with PgBouncer' }];
+      await sleep(quick ? 0 : 2 * IDLE_S * 1000);
+      for (const round of rounds)
+        rows.push(...(await Promise.all(measured.map((stack) => idle(stack, round, quick)))));
+    }
     return { rows, ratios };
   },
 };

@@ -53,8 +53,10 @@ function besideStack(column: string, ratio: (ours: Cell, peer: Cell) => Cell): T
   const peer = of(column, { way: 'Patroni' });
   return {
     "Patroni's stack": peer,
-    'ratio, same host': ratio(of(column, { way: 'pgorbit, same host' }), peer),
-    'ratio, other host': ratio(of(column, { way: 'pgorbit, other host' }), peer),
+    'router, same host': ratio(of(column, { way: 'pgorbit, same host' }), peer),
+    'router, other host': ratio(of(column, { way: 'pgorbit, other host' }), peer),
+    '`pgbouncer`, same host': ratio(of(column, { way: 'pgbouncer, same host' }), peer),
+    '`pgbouncer`, other host': ratio(of(column, { way: 'pgbouncer, other host' }), peer),
   };
 }
 

@@ -1,6 +1,6 @@
 /** What the benchmark needs of a whole stack: three servers, their management, and a way in. */
 
-/** The servers of both stacks allow pgorbit's default of 100 connections, of which a router gets 27. */
+/** What each of three routers gets of PostgreSQL's default of 100 connections. */
 export const POOL_SIZE = 27;
 export const APPLICATION = 'shop';
 
