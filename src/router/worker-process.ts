@@ -2,6 +2,7 @@
 import { createServer, type Server } from 'node:net';
 import { endWith, log } from '../system/companion-log.ts';
 import { giveUpRoot } from '../system/give-up-root.ts';
+import { collectWhenIdle } from '../system/idle-heap.ts';
 import { loadSocketCalls } from '../system/tcp.ts';
 import { Channel, type Peer, type SupervisorCalls, type WorkerCalls } from './channel.ts';
 import { Router, type ServiceOf } from './router.ts';
@@ -15,6 +16,7 @@ export async function runWorker(serviceOf: ServiceOf): Promise<void> {
   await loadParser();
   loadSocketCalls();
   giveUpRoot();
+  collectWhenIdle();
   const borrowed: Server[] = [];
   let router: Router | undefined;
   const calls: WorkerCalls = {

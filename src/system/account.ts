@@ -199,7 +199,12 @@ class OtherAccount implements Account {
       cwd: '/',
       env: { ...cleanEnvironment(), ...bookVariable(), ...accountVariable(this.user) },
       // The last two flags avoid delays during a failover, as in NODE_FLAGS of common/process/launch.ts.
-      execArgv: ['--max-old-space-size=256', '--no-flush-bytecode', '--single-threaded-gc'],
+      execArgv: [
+        '--expose-gc',
+        '--max-old-space-size=256',
+        '--no-flush-bytecode',
+        '--single-threaded-gc',
+      ],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     });
     const gone = (): void => {

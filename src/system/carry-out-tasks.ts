@@ -1,5 +1,6 @@
 /** The counterpart of account.ts: a process that switches to another account and runs tasks. */
 import { giveUpRoot } from './give-up-root.ts';
+import { collectWhenIdle } from './idle-heap.ts';
 import { errorOf, failureOf, tasks, type News, type Order } from './account.ts';
 
 const say = (news: News): void => void process.send?.(news);
@@ -13,6 +14,7 @@ export function carryOutTasks(): void {
     return say({ kind: 'failed', error: failureOf(error) });
   }
   process.umask(0o077);
+  collectWhenIdle();
   const underWay = new Map<number, AbortController>();
   const questions = new Map<
     string,
