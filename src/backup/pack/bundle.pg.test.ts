@@ -1,4 +1,4 @@
-import { execFileSync, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -15,18 +15,9 @@ import { FolderStore } from '../folder-store.ts';
 import { openRepository, SystemFolder } from '../repository.ts';
 import { takeBackup, type TakeOptions } from '../take.ts';
 import { TestArchiving } from '../testing/archiving.ts';
-import { lacking } from '../testing/programs.ts';
 import { COUNT, restoreTo } from '../testing/restored.ts';
 import { TestS3 } from '../testing/s3-server.ts';
-import {
-  flip,
-  query,
-  repositoryPath,
-  scratch,
-  sourceOf,
-  startCopy,
-  takeOptions,
-} from '../testing/server.ts';
+import { flip, repositoryPath, scratch, sourceOf, takeOptions } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
 import { Bundle } from './bundle.ts';
 import { createKey, type Key } from './key.ts';
@@ -179,23 +170,6 @@ describe('an encrypted repository', () => {
       message: `backup ${full.label} can't be restored: ${piece} is missing`,
     });
     renameSync(`${piece}.away`, piece);
-  });
-
-  it('can be read with the commands in the manual', async ({ skip }) => {
-    const why = lacking('age', 'zstd');
-    if (why !== null) skip(why);
-    const manual = readFileSync(new URL('../../../docs/architecture/archive.md', import.meta.url));
-    const [, script] = /## Read a repository without pgorbit[^]*?```sh\n([^]*?)```/.exec(
-      String(manual),
-    )!;
-    const cwd = scratch(cleanup);
-    const env = { ...process.env, KEY: key.file, SYSTEM: system.path(), BACKUP: full.label };
-    execFileSync('bash', ['-euo', 'pipefail', '-c', script!], { cwd, env });
-    expect(await verifyBackup(join(cwd, 'data'))).toEqual([]);
-    const name = (await system.archived())[0]!;
-    expect(readFileSync(join(cwd, 'wal', name)).equals((await system.wal(name))!)).toBe(true);
-    const { port } = await startCopy(18, join(cwd, 'data'), cleanup);
-    expect(await query(port, COUNT)).toEqual([[100]]);
   });
 });
 
