@@ -3,12 +3,14 @@
  * other hosts can run members too, and one of them replaces a control host that is removed.
  */
 import { execFileSync } from 'node:child_process';
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { agentDir } from '../src/system/home.ts';
-import { askMember } from './support/ask.ts';
+import { askMember, targetsIn } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
+import { Writer } from './support/writer.ts';
 
 const WAIT = { timeout: 60_000, interval: 200 };
 
@@ -66,4 +68,37 @@ test('when a control host is removed, the sixth host becomes a control host', as
   // As a control host, h6 can now sign certificates.
   await cluster.must('rotate', 'certificates');
   await cluster.waitHealthy({ members: 3 });
+});
+
+test('when zones are named, a vote leaves the zone with the majority, and commits go on', async () => {
+  const file = join(cluster.folder, 'work', 'manifest.yaml');
+  const seventh = `hosts: { h7: { address: 127.0.0.1, port: ${cluster.firstPort + 7} }, `;
+  await cluster.up((await readFile(file, 'utf8')).replace(/hosts: {\s*/, seventh));
+  const { term } = await cluster.group();
+  const zones: Record<string, string> = { h2: 'b', h3: 'b', h4: 'a', h5: 'a', h6: 'a', h7: 'c' };
+  const targets = await targetsIn(cluster);
+  const writer = await Writer.start({ targets: () => targets, pauseMs: 20, answerMs: 30_000 });
+  onTestFinished(() => writer.stop());
+  const { agents } = await cluster.up(
+    (await readFile(file, 'utf8')).replaceAll(
+      /(h\d): { address/g,
+      (_, host: string) => `${host}: { zone: ${zones[host]}, address`,
+    ),
+  );
+  expect(agents.flatMap(({ voter, zone }) => (voter ? zone : [])).sort()).toEqual([
+    'a',
+    'a',
+    'b',
+    'b',
+    'c',
+  ]);
+  // The former control host still runs its member, and hears of decisions.
+  await cluster.must('set', 'work_mem=9MB');
+  await writer.stop();
+  expect(writer.errors).toEqual([]);
+  expect(await cluster.group()).toMatchObject({ state: 'healthy', term });
+  const { stdout } = await cluster.cli('up');
+  expect(stdout).toMatch(/Zones: at risk[^]*zone b .*: the hosts share a machine/);
+  await cluster.must('host', 'add', 'h8', '127.0.0.8', '--zone', 'd');
+  expect((await cluster.cli('host', 'ls')).stdout).toMatch(/^h8 .* d +not joined/m);
 });

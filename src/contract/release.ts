@@ -45,6 +45,7 @@ const FEATURES = {
   'held-workers': '0.5.0',
   'wal-disk': '0.5.0',
   compaction: '0.5.0',
+  zones: '0.5.0',
   'notify-ca': '0.5.0',
   pgbouncer: '0.5.0',
   'router-limits': '0.5.0',

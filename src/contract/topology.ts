@@ -36,6 +36,8 @@ const member = object({
   reads: optional(boolean),
   /** Present while this agent reaches the member's host only through another one. */
   isLinkCut: flag,
+  /** Present if the member's host and this one name the same zone. */
+  isInZone: flag,
   /**
    * What the leading agent last said about the member, up to two seconds late: its state, the WAL
    * position that it has replayed (`X/Y`), and how far it is behind the primary. A client that

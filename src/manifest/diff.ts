@@ -221,6 +221,7 @@ function hostChanges(b: HostSpec, a: HostSpec): Change[] {
     ...compare('port', portText(b.port), portText(a.port ?? b.port), portInUse),
     ...compare('metrics_port', portText(b.metricsPort), portText(a.metricsPort ?? b.metricsPort)),
     ...compare('console_port', portText(b.consolePort), portText(a.consolePort)),
+    ...compare('zone', b.zone ?? null, a.zone ?? null),
   ];
 }
 

@@ -89,13 +89,20 @@ export function setGroupKey(
 
 export function addHost(
   text: string,
-  { name, address, port }: { name: string; address: string; port: number | null },
+  {
+    name,
+    address,
+    port,
+    zone,
+  }: { name: string; address: string; port: number | null; zone?: string | undefined },
 ): string {
   const hosts = keysAt(text, ['hosts']);
   if (hosts.length === 0) throw uneditable(['hosts']);
   refuseUsed(hosts, name, 'the manifest already has a host');
   const placed = hosts.length === 1 ? nameOnlyHost(text, hosts[0]!) : text;
-  return setEntry(placed, ['hosts'], name, port === null ? address : { address, port });
+  const more = { ...(port !== null && { port }), ...(zone !== undefined && { zone }) };
+  const isShort = Object.keys(more).length === 0;
+  return setEntry(placed, ['hosts'], name, isShort ? address : { address, ...more });
 }
 
 /** Members and coordinators may omit their host only while the manifest has no other one. */

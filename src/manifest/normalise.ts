@@ -122,12 +122,14 @@ function engine(value: Mapping, baseDir: string): EngineSpec {
 function host(name: string, value: unknown): HostSpec {
   const full = mapping(value);
   const [metricsPort, consolePort] = [number(full['metrics_port']), number(full['console_port'])];
+  const zone = text(full['zone']) ?? number(full['zone'])?.toString();
   return {
     name,
     address: text(value) ?? text(full['address']) ?? '',
     port: number(full['port']) ?? null,
     ...(metricsPort !== undefined && { metricsPort }),
     ...(consolePort !== undefined && { consolePort }),
+    ...(zone !== undefined && { zone }),
   };
 }
 

@@ -66,6 +66,17 @@ const address = z
   .refine(isAddress, { error: addressError })
   .describe('The IP address or name at which clients and the other hosts reach this host.');
 
+// With capitals, two spellings of one zone would pass for two zones.
+const ZONE_RULE =
+  'up to 63 lower-case letters, digits, hyphens, underscores and dots, such as `eu-central-1a`';
+const zone = z.union(
+  [
+    z.string({ error: ZONE_RULE }).regex(/^[a-z\d][a-z\d._-]{0,62}$/, { error: ZONE_RULE }),
+    integer(0, 1_000_000, ZONE_RULE),
+  ],
+  { error: ZONE_RULE },
+);
+
 const Host = shortOrMapping(address, 'an address, or `{ address, port }`', {
   address,
   port: port(
@@ -77,6 +88,9 @@ const Host = shortOrMapping(address, 'an address, or `{ address, port }`', {
   console_port: port(
     'The port of the web console on a control host. Default: a free port, chosen when the console is first used.',
   ).optional(),
+  zone: zone
+    .describe('The availability zone, room or rack, whose hosts may fail together. Default: none.')
+    .optional(),
 }).describe('A machine that runs one agent. Several hosts may be on the same machine.');
 
 const volumePath = path(

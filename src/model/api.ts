@@ -48,6 +48,7 @@ import { xminHolder } from './xmin.ts';
 import { upgradeStatus } from './upgrade.ts';
 import { healthReason, type SilenceCause } from './health.ts';
 import { envelope } from './operation.ts';
+import { zoneOutlook } from './zones.ts';
 
 export type { ClusterEdit, NewMember } from './requests.ts';
 
@@ -84,6 +85,7 @@ const agentStatus = object({
    * Whether the agent votes in the agents' consensus. False while it joins or leaves the cluster.
    */
   voter: boolean,
+  zone: optional(described(text, 'of its host, if the manifest names one')),
   /** The agent gets its state back from the others, or waits for them before it votes. */
   recovering: flag,
   /** The agent is handing its work over, and will then shut its host's servers down. */
@@ -224,6 +226,9 @@ const groupStatus = object({
   restorable: optional(nullable(boolean)),
   slots: optional(described(list(slotStatus), "the users' replication slots; absent if none")),
   oldestXmin: optional(described(xminHolder, 'what holds back vacuum on the primary the most')),
+  zones: optional(
+    described(zoneOutlook, 'if hosts name zones; that of a gtm includes its datanodes'),
+  ),
   /** Empty if the manifest asks for no router. */
   routers: list(routerStatus),
   pgbouncers: optional(

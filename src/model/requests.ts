@@ -58,7 +58,13 @@ export const clusterEdit = z.discriminatedUnion('kind', [
     host: name.optional().describe('default: the least used host'),
     port: port.optional().describe('default: a free one'),
   }),
-  z.strictObject({ kind: z.literal('add-host'), name, address: name, port: port.optional() }),
+  z.strictObject({
+    kind: z.literal('add-host'),
+    name,
+    address: name,
+    port: port.optional(),
+    zone: name.optional(),
+  }),
   /** With `force`, a host that does not answer is removed together with its members. */
   z.strictObject({
     kind: z.literal('remove-host'),

@@ -60,6 +60,8 @@ const hostSpec = object({
   metricsPort: optional(number),
   /** Absent if the agent chooses the console's port. */
   consolePort: optional(number),
+  /** The hosts of a zone may fail together. Absent if the manifest names none. */
+  zone: optional(text),
 });
 export type HostSpec = TypeOf<typeof hostSpec>;
 

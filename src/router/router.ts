@@ -335,6 +335,7 @@ export function serversOf(group: GroupTopology): Topology {
           role === 'replica' && reads !== false && READABLE_STATES.has(state),
       )
       .map(addressOf),
+    inZone: members.filter(({ isInZone }) => isInZone).map(({ name }) => name),
     isClosed: writes === 'closed',
     restores,
     isUpgrading,

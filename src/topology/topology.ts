@@ -22,6 +22,8 @@ export const READABLE_STATES: ReadonlySet<string> = new Set([
 
 export interface TopologyInput {
   cluster: string;
+  /** The zone of this host. */
+  zone?: string | undefined;
   document: ClusterDocument | null;
   records: Iterable<GroupRecord>;
   /** The last status that the leading agent has sent; null if there is none yet. */
@@ -47,7 +49,7 @@ export function topologyOf(input: TopologyInput): Topology {
 }
 
 function groupOf(
-  { status, document, socketDirOf, suspended = [], guarded = {}, cutLinks }: TopologyInput,
+  { status, document, socketDirOf, suspended = [], guarded = {}, cutLinks, zone }: TopologyInput,
   record: GroupRecord,
   stopped: boolean,
 ): GroupTopology {
@@ -98,6 +100,7 @@ function groupOf(
         follows: goal.kind === 'follow' ? goal.upstream.member : null,
         ...(!reads(member) && { reads: false }),
         ...(cutLinks?.includes(host) && { isLinkCut: true }),
+        ...(zone !== undefined && document?.spec.hosts[host]?.zone === zone && { isInZone: true }),
         state,
         lsn,
         lagBytes,

@@ -17,6 +17,7 @@ export const QUICK = [
   'test/pgbouncer',
   'test/compaction',
   'test/wal-disk',
+  'test/zones',
   'test/without-pgorbit',
   'test/manual/readme',
   'test/hostile-account',

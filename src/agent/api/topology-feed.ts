@@ -22,6 +22,7 @@ export function topologyFeedOf(
     topology: () =>
       topologyOf({
         cluster: config.cluster,
+        zone: view.cluster?.document.spec.hosts[config.host]?.zone,
         document: view.cluster?.document ?? null,
         records: [...view.groups.values()].map(({ record }) => record),
         status: agent.agedStatus()?.status ?? null,

@@ -25,7 +25,7 @@ import { checkJoinedHosts, type BuildNeeds } from './builds.ts';
 import { inForce, requestsIn, withoutRunning } from './document.ts';
 import { putInForce } from './in-force.ts';
 import { causeOf, describeTask, requestFor } from './tasks.ts';
-import { lateVotes, VOTES_MS } from './votes.ts';
+import { lateMembers, lateVotes, VOTES_MS } from './votes.ts';
 import type { Needs } from '../needs.ts';
 
 export type ChangeNeeds = BuildNeeds & Needs<'store' | 'enrolment' | 'tell' | 'log'>;
@@ -246,6 +246,7 @@ async function verify(attempt: Attempt): Promise<ChangeDocument | Waiting> {
   const late = lateVotes(
     status.agents.filter(({ host }) => Object.hasOwn(specOf(agent).hosts, host)),
   );
+  late.push(...lateMembers(status.groups));
   if (late.length > 0 && attempt.waitedMs < VOTES_MS) return { waiting: late, stuck: false };
   const running = document.running!;
   const hosts = running.requests.flatMap(({ unchecked = [] }) => unchecked);

@@ -14,3 +14,17 @@ test('it does not wait for a host that is away, is old, or is not needed', () =>
   expect(lateVotes([{ ...late, release: '0.1.0' }])).toEqual([]);
   expect(lateVotes([...voters(5), late])).toEqual([]);
 });
+
+test('waits until a vote has moved out of a zone with the majority', () => {
+  const inZones = (count: number): Parameters<typeof lateVotes>[0] =>
+    ['a', 'a', 'a', 'b', 'b', 'c'].map((zone, index) => ({
+      host: `h${index + 1}`,
+      zone,
+      state: 'follower',
+      release: RELEASE,
+      voter: index < count,
+    }));
+  expect(lateVotes(inZones(5))).toEqual(['the agent of h6 has no vote yet']);
+  expect(lateVotes(inZones(6))).toEqual(['a vote of the agents is moving to another zone']);
+  expect(lateVotes(inZones(6).map((one) => ({ ...one, voter: one.host !== 'h1' })))).toEqual([]);
+});

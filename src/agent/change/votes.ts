@@ -3,20 +3,38 @@
  * Until then, the loss of one host may leave the agents without a majority. Pure.
  */
 import { RELEASE } from '../../contract/release.ts';
-import { CONTROL_HOSTS } from '../../model/agents.ts';
-import type { AgentStatus } from '../../model/api.ts';
+import {
+  hasSurplusVote,
+  nextControlHosts,
+  type ZoneOf,
+} from '../../decide/cluster/control-hosts.ts';
+import type { AgentStatus, GroupStatus } from '../../model/api.ts';
 
 /** After this time, a change ends with a warning. */
 export const VOTES_MS = 30_000;
 
-/** An agent of an earlier release may be unable to get a vote. */
-export const lateVotes = (
-  agents: readonly Pick<AgentStatus, 'host' | 'state' | 'release' | 'voter'>[],
-): string[] =>
-  agents.filter(({ voter }) => voter).length >= CONTROL_HOSTS
-    ? []
-    : agents
-        .filter(
-          ({ voter, state, release }) => !voter && state === 'follower' && release === RELEASE,
-        )
-        .map(({ host }) => `the agent of ${host} has no vote yet`);
+export function lateVotes(
+  agents: readonly Pick<AgentStatus, 'host' | 'state' | 'release' | 'voter' | 'zone'>[],
+): string[] {
+  const zoneOf: ZoneOf = (host) => agents.find((one) => one.host === host)?.zone;
+  const voters = agents.filter(({ voter }) => voter).map(({ host }) => host);
+  if (hasSurplusVote(voters, zoneOf)) return ['a vote of the agents is moving to another zone'];
+  // An agent of an earlier release may be unable to get a vote.
+  const spare = agents
+    .filter(({ voter, state, release }) => !voter && state === 'follower' && release === RELEASE)
+    .map(({ host }) => host);
+  return nextControlHosts(voters, spare, zoneOf).map(
+    (host) => `the agent of ${host} has no vote yet`,
+  );
+}
+
+/** A member counts against the loss of a zone only some seconds after it has begun to stream. */
+export const lateMembers = (groups: readonly GroupStatus[]): string[] =>
+  groups.flatMap(({ members, zones }) =>
+    members
+      .filter(
+        ({ name, state }) =>
+          zones?.survives === false && zones.awaited.includes(name) && state === 'streaming',
+      )
+      .map(({ name }) => `a failover can't rely on ${name} yet`),
+  );

@@ -30,8 +30,7 @@ export function outlookOf(context: Context, around: Surroundings): Outlook {
   const parts = [...Object.values(record.members), ...routers];
   const used = new Set([storage, ...parts.map(({ host }) => host)]);
   const machines = machinesOf(around);
-  const risksOf = (hosts: readonly string[]): Risk[] =>
-    risksOfLosing(context, around, hosts, storage);
+  const risksOf = (hosts: readonly string[]): Risk[] => risksOfLosing(context, around, hosts);
   const hosts = agents
     .filter(({ host, state, voter }) => state !== 'unreachable' && (voter || used.has(host)))
     .map(({ host }): Outlook['hosts'][number] => {
@@ -47,7 +46,7 @@ export function outlookOf(context: Context, around: Surroundings): Outlook {
 }
 
 /** For each host, all hosts on its machine: they have one address, or members on one local volume. */
-function machinesOf({ cluster, ipOf }: Surroundings): Map<string, string[]> {
+export function machinesOf({ cluster, ipOf }: Surroundings): Map<string, string[]> {
   const { hosts, volumes, groups } = cluster;
   const byAddress = new Map<string, string[]>();
   for (const { name, address } of Object.values(hosts)) {
@@ -92,13 +91,14 @@ function successorAmong(context: Context, left: readonly string[]): string | und
   );
 }
 
-function risksOfLosing(
+/** Why these hosts must not fail together. */
+export function risksOfLosing(
   context: Context,
-  { agents, routers }: Surroundings,
+  { cluster, agents, routers }: Surroundings,
   hosts: readonly string[],
-  storage: string | undefined,
 ): Risk[] {
   const { record, spec } = context;
+  const storage = cluster.volumes[spec.volume ?? '']?.host;
   if (record.primary === null || !takesWrites(context)) return ['no-primary'];
   const { needsLease, readsLeftWal } = traitsOf(spec);
   const left = Object.values(record.members)
@@ -137,7 +137,7 @@ function risksOfLosing(
 }
 
 /** Whether the member is the primary, or streams and its acknowledgements would count. */
-function acknowledges(context: Context, name: string): boolean {
+export function acknowledges(context: Context, name: string): boolean {
   const { primary, term, voters } = context.record;
   const { provenIn, goal } = context.member(name);
   const counts = provenIn === term || !voters.includes(name);

@@ -1,3 +1,4 @@
+import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import type { Conf } from '../../consensus/core/types.ts';
 import { nextVoterStep, type VoterStep } from './voters.ts';
@@ -14,6 +15,9 @@ const step = (
     ready?: string[];
     down?: string[];
     lost?: string[];
+    zones?: string;
+    leader?: string;
+    writing?: string[];
   } = {},
 ): VoterStep => {
   const has = (list: string[] | undefined, host: string): boolean => list?.includes(host) === true;
@@ -27,6 +31,9 @@ const step = (
     ready: (host) => has(patch.ready, host),
     heard: (host) => !has(patch.down, host) && !has(patch.lost, host),
     lost: (host) => has(patch.lost, host),
+    zoneOf: (host) => /[a-z]/.exec(patch.zones?.[Number(host.slice(1)) - 1] ?? '')?.[0],
+    leader: patch.leader ?? null,
+    writing: new Set(patch.writing),
   });
 };
 
@@ -117,5 +124,66 @@ describe('a cluster with more hosts than control hosts', () => {
 
   it('keeps a silent control host if no learner is available to replace it', () => {
     expect(step(conf, hosts, { joined: hosts, lost: ['h2'], down: ['h6', 'h7'] })).toBeNull();
+  });
+});
+
+/** `zones` has a letter for each of h1, h2, …, or `-` for a host without a zone. */
+describe('with zones', () => {
+  const hostsOf = (zones: string): string[] => zones.split('').map((_, index) => `h${index + 1}`);
+  const first = (count: number, zones: string): Conf => ({
+    voters: hostsOf(zones).slice(0, count),
+    learners: hostsOf(zones).slice(count),
+  });
+  const next = (conf: Conf, zones: string, patch: Parameters<typeof step>[2] = {}): VoterStep =>
+    step(conf, hostsOf(zones), { joined: hostsOf(zones), zones, ...patch });
+
+  it('gives a free seat to the zone with the fewest votes', () => {
+    expect(next(first(3, 'aababc'), 'aababc', { ready: ['h4'] })).toEqual({
+      do: 'choose',
+      host: 'h6',
+    });
+  });
+
+  it('moves a vote out of a zone with the majority, but not that of the leader or a primary', () => {
+    const zones = 'aaabbc';
+    expect(next(first(5, zones), zones)).toEqual({ do: 'choose', host: 'h6' });
+    expect(next(first(5, zones), zones, { ready: ['h6'] })).toEqual({ do: 'promote', host: 'h6' });
+    expect(next(first(6, zones), zones, { leader: 'h1', writing: ['h2'] })).toEqual({
+      do: 'demote',
+      host: 'h3',
+    });
+  });
+
+  it('moves none while a voter is silent, to a host without a zone, or for no gain', () => {
+    expect(next(first(5, 'aaabbc'), 'aaabbc', { down: ['h4'] })).toBeNull();
+    for (const zones of ['aaabb-', 'aabbcd', 'aaabbb', '------'])
+      expect(next(first(5, zones), zones), zones).toBeNull();
+  });
+
+  it('comes to rest with five voters, of which no zone has three if that can be avoided', () => {
+    const layouts = fc.array(fc.constantFrom('a', 'b', 'c', 'd'), { minLength: 5, maxLength: 9 });
+    fc.assert(
+      fc.property(layouts, fc.integer({ min: 1, max: 5 }), (letters, founders) => {
+        const zones = letters.join('');
+        const voters = new Set(first(founders, zones).voters);
+        const ready = [...voters];
+        for (let round = 0; ; round += 1) {
+          expect(round).toBeLessThan(20);
+          const learners = hostsOf(zones).filter((host) => !voters.has(host));
+          const taken = next({ voters: [...voters], learners }, zones, { ready, leader: 'h1' });
+          if (taken === null) break;
+          if (taken.do === 'choose') ready.push(taken.host);
+          else if (taken.do === 'promote') voters.add(taken.host);
+          else voters.delete(taken.host);
+        }
+        const sizes = (hosts: string[]): number[] =>
+          [...new Set(letters)].map(
+            (zone) => hosts.filter((host) => zones[Number(host.slice(1)) - 1] === zone).length,
+          );
+        const seats = sizes(hostsOf(zones)).reduce((sum, size) => sum + Math.min(size, 2), 0);
+        expect(voters.size).toBe(5);
+        expect(Math.max(...sizes([...voters])) <= 2).toBe(seats >= 5);
+      }),
+    );
   });
 });

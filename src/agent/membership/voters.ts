@@ -2,6 +2,7 @@
  * Chooses the control hosts, whose agents vote in the consensus: up to CONTROL_HOSTS hosts of the
  * manifest. All other hosts are learners: they have the cluster's state, but no part in decisions. If
  * a control host is removed from the manifest, or silent for long, another host takes its place.
+ * Where hosts name zones, the votes are spread over them (decide/cluster/control-hosts.ts).
  */
 import type { Decider } from '../leading/decider.ts';
 import type { ClusterView } from '../documents.ts';
@@ -9,13 +10,19 @@ import { lostHosts } from './departed.ts';
 import type { Enrolment } from './enrolment.ts';
 import type { RaftStore } from '../../consensus/raft-store.ts';
 import type { Conf } from '../../consensus/core/types.ts';
+import {
+  hasSurplusVote,
+  nextControlHosts,
+  votesNear,
+  type ZoneOf,
+} from '../../decide/cluster/control-hosts.ts';
 import { CONTROL_HOSTS } from '../../model/agents.ts';
 
 /** A control host that has been silent for this long is replaced, if another host can take over. */
 const LOST_MS = 5 * 60_000;
 
 export type VoterStep = {
-  do: 'add' | 'choose' | 'promote' | 'remove' | 'forget';
+  do: 'add' | 'choose' | 'promote' | 'demote' | 'remove' | 'forget';
   host: string;
 } | null;
 
@@ -37,6 +44,11 @@ export interface VoterFacts {
   heard: (host: string) => boolean;
   /** Whether the host's agent has been silent for so long that it should be replaced. */
   lost: (host: string) => boolean;
+  zoneOf: ZoneOf;
+  /** The host of the leading agent. */
+  leader: string | null;
+  /** The hosts that have a primary. */
+  writing: ReadonlySet<string>;
 }
 
 /**
@@ -55,12 +67,15 @@ export function nextVoterStep(facts: VoterFacts): VoterStep {
 
   const staying = conf.voters.filter((host) => hosts.includes(host));
   const spare = hosts.filter((host) => conf.learners.includes(host) && heard(host));
-  if (staying.length < CONTROL_HOSTS && spare.length > 0) {
+  // A sixth vote enlarges the majority, which silent voters could then prevent.
+  const mayAdd = staying.length < CONTROL_HOSTS || conf.voters.every(heard);
+  const wanted = mayAdd ? nextControlHosts(staying, spare, facts.zoneOf) : [];
+  if (wanted.length > 0) {
     // Hosts that know the authority's key come first, so that as few as possible learn it.
-    const known = spare.filter((host) => chosen.has(host));
+    const known = wanted.filter((host) => chosen.has(host));
     const next = known.find(ready);
     if (next !== undefined) return { do: 'promote', host: next };
-    if (known.length === 0) return { do: 'choose', host: spare[0]! };
+    if (known.length === 0) return { do: 'choose', host: wanted[0]! };
   }
 
   // If such a host is silent, it must not keep its vote: it is added again as a learner.
@@ -71,15 +86,34 @@ export function nextVoterStep(facts: VoterFacts): VoterStep {
   // A lost voter is removed here, and a later step adds it again as a learner.
   const replaceable =
     staying.length >= CONTROL_HOSTS && spare.length > 0 ? staying.filter(lost) : [];
-  const removed = [...beingRemoved, ...replaceable].find((host) => {
+  const isDispensable = (host: string): boolean => {
     const rest = conf.voters.filter((voter) => voter !== host);
     return rest.length === conf.voters.length || 2 * rest.filter(heard).length > rest.length;
-  });
+  };
+  const removed = [...beingRemoved, ...replaceable].find(isDispensable);
   if (removed !== undefined) return { do: 'remove', host: removed };
+  const surplus = surplusVoter(staying, facts);
+  if (surplus !== undefined && isDispensable(surplus)) return { do: 'demote', host: surplus };
   const gone = joined.find(
     (host) => !hosts.includes(host) && !present.includes(host) && !inUse.has(host),
   );
   return gone === undefined ? null : { do: 'forget', host: gone };
+}
+
+/** A voter of the zone with the most votes, whose moment outside the consensus disturbs least. */
+function surplusVoter(
+  voters: readonly string[],
+  { zoneOf, leader, heard, writing }: VoterFacts,
+): string | undefined {
+  if (!hasSurplusVote(voters, zoneOf)) return undefined;
+  return voters
+    .filter((host) => host !== leader)
+    .toSorted(
+      (a, b) =>
+        votesNear(b, voters, zoneOf) - votesNear(a, voters, zoneOf) ||
+        Number(heard(a)) - Number(heard(b)) ||
+        Number(writing.has(a)) - Number(writing.has(b)),
+    )[0];
 }
 
 export interface Settling {
@@ -96,12 +130,11 @@ export async function settleVoters(settling: Settling): Promise<void> {
   if (view.cluster === null) return;
   const agents = view.agents ?? {};
   const abandoned = lostHosts(view);
+  const { hosts } = view.cluster.document.spec;
   const step = nextVoterStep({
     abandoned,
     conf: store.members(),
-    hosts: Object.keys(view.cluster.document.spec.hosts).filter(
-      (host) => !abandoned.includes(host),
-    ),
+    hosts: Object.keys(hosts).filter((host) => !abandoned.includes(host)),
     // An agent of the first release announces no key. As the leader, it would promote a member of
     // an adopting cluster while the source accepts writes.
     joined: Object.keys(agents).filter(
@@ -119,11 +152,23 @@ export async function settleVoters(settling: Settling): Promise<void> {
       showsControl(host) && Object.hasOwn(view.authority?.key ?? {}, agents[host]?.seal ?? ''),
     heard: (host) => decider.hears(host),
     lost: (host) => decider.silentMs(host) > LOST_MS,
+    zoneOf: (host) => hosts[host]?.zone,
+    leader: store.leadership().leader,
+    writing: new Set(
+      [...view.groups.values()].flatMap(
+        ({ record }) => record.members[record.primary ?? '']?.host ?? [],
+      ),
+    ),
   });
   if (step?.do === 'add') await store.addLearner(step.host);
   else if (step?.do === 'choose') await enrolment.choose(step.host);
   else if (step?.do === 'promote') await store.promote(step.host);
   else if (step?.do === 'remove') await store.remove(step.host);
+  else if (step?.do === 'demote') {
+    // Raft has no such step. The host runs members, so it does not wait a round for the state.
+    await store.remove(step.host);
+    await store.addLearner(step.host);
+  }
   // A change that is being applied may have yet to record how the host leaves.
   else if (step?.do === 'forget' && view.change?.document.pending?.phase !== 'apply')
     await enrolment.forget(step.host);

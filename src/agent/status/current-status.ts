@@ -15,6 +15,8 @@ import type { Needs } from '../needs.ts';
 import type { ChangeProgress } from '../../model/change.ts';
 import { sharingReasons } from '../../decide/group/sharing.ts';
 import { judged } from '../../decide/health/reasons.ts';
+import { dialled } from '../../system/addresses.ts';
+import { withZones, zoneOutlookOf } from '../live/zones.ts';
 
 export type StatusNeeds = Needs<
   'config' | 'view' | 'decider' | 'volumes' | 'members' | 'keeper' | 'transport'
@@ -87,8 +89,16 @@ export async function currentStatus(
         ({ report }) =>
           report.host === host && report.problems.some(({ code }) => code === DISK_READ_ONLY),
       );
+  const groups = withZones(status.groups, ({ name, routers: own, pgbouncers = [] }) => {
+    const routers = own.length > 0 ? own : pgbouncers;
+    const context = decider.contextOf(name);
+    const cluster = view.cluster?.document.spec;
+    if (context === null || cluster === undefined) return null;
+    return zoneOutlookOf(context, { cluster, agents: status.agents, routers, ipOf: dialled });
+  });
   return judged({
     ...status,
+    groups,
     agents: agent.findings.silences.explain(status, wasReadOnly),
     ...(credentials && { credentials }),
     ...(unenforcedHba.length > 0 && { unenforcedHba }),

@@ -64,6 +64,7 @@ export function statusOf(input: StatusInput): StatusDocument {
     agents: input.agents.map((agent) => ({
       ...agentStatus(input, agent),
       ...(isStopping(input, agent.host) && { stopping: true }),
+      ...zoneOf(input, agent.host),
       ...noticesOf(input, agent.host),
       ...metricsUrl(input.document?.spec, agent.host),
     })),
@@ -77,6 +78,11 @@ export function statusOf(input: StatusInput): StatusDocument {
 function isStopping({ heard, now }: StatusInput, host: string): boolean {
   const last = heard.get(host);
   return last?.stopping === true && now - last.at <= FRESH_MS;
+}
+
+function zoneOf({ document }: StatusInput, host: string): Pick<AgentStatus, 'zone'> {
+  const zone = document?.spec.hosts[host]?.zone;
+  return zone === undefined ? {} : { zone };
 }
 
 function noticesOf({ heard }: StatusInput, host: string): Pick<AgentStatus, 'notices'> {

@@ -29,13 +29,15 @@ function add(command: Command): void {
     command
       .argument('<name>', 'its name in the manifest')
       .argument('<address>', 'where the other hosts and the clients reach it'),
-  ).option('-p, --port <port>', "its agent's port (default: a free one)", asPort);
+  )
+    .option('-p, --port <port>', "its agent's port (default: a free one)", asPort)
+    .option('--zone <zone>', 'its availability zone, room or rack');
   command.example('pgorbit host add h2 10.0.0.2');
-  command.run<{ port?: number; ttl: string }>(
+  command.run<{ port?: number; zone?: string; ttl: string }>(
     async (context, [name = '', address = ''], options) => {
-      const { port = null } = options;
+      const { port = null, zone } = options;
       const ttl = ttlOf(options);
-      const { changes, invitation } = await addHost(context, { name, address, port }, ttl);
+      const { changes, invitation } = await addHost(context, { name, address, port, zone }, ttl);
       context.out.text(renderInvitation(invitation));
       context.out.document({ added: name, changes, ...invitation });
     },
@@ -60,6 +62,7 @@ function list(command: Command): void {
       renderTable(rows, (row) => ({
         host: row.host,
         address: row.port === null ? row.address : `${row.address}:${row.port}`,
+        zone: row.zone ?? '',
         agent: row.recovering ? 'recovering' : row.state,
         votes: votesOf(row, rows),
         members: row.members.join(', ') || '-',

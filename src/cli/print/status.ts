@@ -13,6 +13,7 @@ import { isUnheard, isUp, overallState } from '../../decide/cluster/health.ts';
 import { describeOutdated, outdated } from '../../decide/cluster/releases.ts';
 import { renderSchedule } from './backup-status.ts';
 import { renderSlots } from './slots.ts';
+import { zoneLines } from './zones.ts';
 import type { Style } from './style.ts';
 import { renderTable, type Cells } from './table.ts';
 import { formatBytes, formatMs, formatTime } from '../../common/units.ts';
@@ -231,6 +232,7 @@ function renderGroup(group: GroupStatus, style: Style, status: StatusDocument): 
         : `  Router on ${host}: ${ROUTER_ENDPOINTS.map((endpoint) => `${endpoint} ${address}:${ports[endpoint]}`).join(', ')}${how}\n`,
     );
   }
+  lines.push(...zoneLines('Zones', group.zones, style).map((line) => `${line}\n`));
   lines.push(renderSlots(group.slots ?? [], style), xminLine(group));
   if (group.archive !== null) lines.push(...archiveLines(group.archive, style));
   if (group.backups !== undefined) lines.push(renderSchedule(group, group.backups, style));

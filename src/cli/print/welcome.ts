@@ -1,6 +1,7 @@
 import type { StatusDocument } from '../../model/api.ts';
 import { adoptionLines, overall } from './status.ts';
 import type { Style } from './style.ts';
+import { zoneLines } from './zones.ts';
 import { clientGroups } from '../../decide/cluster/names.ts';
 
 export interface Welcome {
@@ -31,6 +32,9 @@ export function renderWelcome({ status, took, uris, hidden }: Welcome, style: St
       `It is the standby site of ${follows} and serves reads. Writes go there: \`pgorbit uri --cluster ${follows}\`.`,
     );
   if (hidden) lines.push('', '`pgorbit uri` prints them with the password.');
+  for (const { name, zones } of clientGroups(status.groups))
+    if (zones !== undefined)
+      lines.push('', ...zoneLines(uris.length === 1 ? 'Zones' : `Zones (${name})`, zones, style));
   if (status.adoption !== undefined) return [...lines, '', adoptionLines(status, style)].join('\n');
   const [group, ...others] = clientGroups(status.groups);
   const members = [group?.members ?? [], ...status.groups.map((one) => one.members)].flat();

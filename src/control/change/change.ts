@@ -174,6 +174,8 @@ export async function planEdit(
   const wish = 'kind' in edit ? { edit } : edit;
   const request = { ...requestOf(options), ...wish, baseDir, revision: present.revision };
   if ('database' in wish) requireRelease(present.status.agents, 'declared-roles', '`add database`');
+  if ('zone' in edit && edit.zone !== undefined)
+    requireRelease(present.status.agents, 'zones', '`--zone`');
   // An older agent would take these keys for settings of PostgreSQL.
   const key = 'settings' in edit ? Object.keys(edit.settings).find(isGroupKey) : undefined;
   if (key !== undefined)

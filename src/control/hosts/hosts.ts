@@ -37,14 +37,14 @@ export function inviteAdmin(
 /** Adds a host on another machine to the manifest and creates its token. */
 export async function addHost(
   control: Control,
-  host: { name: string; address: string; port: number | null },
+  host: { name: string; address: string; port: number | null; zone?: string | undefined },
   ttlMs: number,
 ): Promise<{ changes: Change[]; invitation: Invitation }> {
-  const { name, address } = host;
+  const { name, address, zone } = host;
   const { changes } = await editManifest(
     control,
     { command: `host add ${name}`, invited: [name] },
-    { kind: 'add-host', name, address, port: host.port ?? undefined },
+    { kind: 'add-host', name, address, port: host.port ?? undefined, zone },
   );
   const invitation = await inviteHost(control, name, ttlMs);
   const joined = (await listHosts(control)).filter((row) => row.state !== 'not joined');

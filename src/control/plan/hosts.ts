@@ -11,6 +11,7 @@ export interface HostRow {
   address: string;
   /** Null until the host's agent has chosen a port. */
   port: number | null;
+  zone?: string;
   state: 'leader' | 'follower' | 'unreachable' | 'not joined';
   voter: boolean;
   recovering?: true;
@@ -35,10 +36,12 @@ export function hostRows(
     const agent = status.agents.find((one) => one.host === host.name);
     const joined = agent !== undefined || hosts.agents.some((one) => one.host === host.name);
     const token = hosts.tokens.find((one) => one.host === host.name);
+    const zone = spec.hosts[host.name]?.zone;
     return {
       host: host.name,
       address: agent?.address ?? host.address,
       port: agent?.port ?? host.port,
+      ...(zone !== undefined && { zone }),
       state: agent?.state ?? (joined ? 'unreachable' : 'not joined'),
       voter: agent?.voter ?? false,
       ...(agent?.recovering && { recovering: true }),

@@ -32,7 +32,7 @@ export function inheritedKeys(
     const found = writtenAt(manifest, ['groups', name, ...path]);
     return isObject(found) ? found : {};
   };
-  const { metricsPort, consolePort } = spec.hosts[member.host]!;
+  const { metricsPort, consolePort, zone } = spec.hosts[member.host]!;
   const ports = Object.entries(router?.ports ?? {}).filter(([, chosen]) => chosen !== null);
   return {
     cluster: {
@@ -47,7 +47,7 @@ export function inheritedKeys(
       })),
       enforce_pg_hba: spec.enforceHba === true ? undefined : false,
     },
-    host: { port: agentPort, metrics_port: metricsPort, console_port: consolePort },
+    host: { port: agentPort, metrics_port: metricsPort, console_port: consolePort, zone },
     member: { health_port: member.healthPort, tags: member.tags },
     group: {
       ...(router && {

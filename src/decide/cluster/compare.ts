@@ -123,6 +123,7 @@ const NEWER_KEYS: readonly [string, Feature, (spec: ClusterSpec) => boolean][] =
   ],
   ['workers', 'held-workers', ({ groups }) => Object.values(groups).some((one) => one.heldWorkers)],
   ['compact', 'compaction', ({ volumes }) => Object.values(volumes).some((one) => one.compact)],
+  ['zone', 'zones', ({ hosts }) => Object.values(hosts).some((one) => one.zone)],
   [
     'wal',
     'wal-disk',

@@ -32,7 +32,7 @@ export const arePromisesAFence = ({ record: { voters, voterChange } }: Context):
 const processOf = (report: MemberReport | null): string | null =>
   report?.pid == null ? null : (report.process ?? String(report.pid));
 
-const isWitness = (context: Context, name: string): boolean =>
+export const isWitness = (context: Context, name: string): boolean =>
   context.member(name).caughtUp === processOf(context.report(name));
 
 /** Whether the witnesses among these members are a majority of the voters. */

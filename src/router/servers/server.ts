@@ -32,6 +32,12 @@ export interface Server {
   transactions: number;
 }
 
+/**
+ * A server that is merely slow keeps its connections: they are closed only after this long without
+ * any answer. The primary is given up only at the request of Outage, which has further evidence.
+ */
+export const SILENT_MS = { primary: 3_000, replica: 10_000 };
+
 /** The topology may be out of date, so only the server can tell whether it is the primary. */
 const inRecovery = ({ member }: ServerAddress): PgorbitError =>
   new PgorbitError('host-unreachable', `${member} is in recovery, so it is not the primary`);

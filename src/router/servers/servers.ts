@@ -14,6 +14,8 @@ import { BackendPool, TIMED_OUT, type Kind } from './backend-pool.ts';
 import type { FactsQuery, LoginFacts } from '../login/login-facts.ts';
 import { Probe } from './probe.ts';
 import { isFull, isUnreachable, RETRY_FULL_MS } from './refusals.ts';
+import { catchUp, Lags, update } from './lags.ts';
+import { homeOf, preferZone } from './zone.ts';
 import {
   burdenOf,
   connectTo,
@@ -21,6 +23,7 @@ import {
   keepsUp,
   poolsOf,
   positionOf,
+  SILENT_MS,
   type Server,
 } from './server.ts';
 import { hasSnapshot } from './snapshots.ts';
@@ -41,6 +44,8 @@ export interface Topology {
   /** Null while there is no primary: new requests wait, and open transactions continue. */
   primary: ServerAddress | null;
   replicas: readonly ServerAddress[];
+  /** The members in the router's zone. Reads go to others only while none of these will do. */
+  inZone?: readonly string[];
   /** Set if no primary is expected, as on a standby site. */
   isClosed?: boolean;
   /** As in GroupTopology. */
@@ -145,18 +150,9 @@ const CHECK_WAIT_MS = 3_000;
 /** A notification may arrive this long after the connection of its sender was closed. */
 const SENDER_MS = 5_000;
 const DRAIN_MS = 20;
-/** How far #history reaches back, unless maxLagMs is longer. */
-const HISTORY_MS = 60_000;
 const RETRY_MS = 50;
-/** How long a session waits for its new replica to replay what it may have seen elsewhere. */
-const CATCH_UP_MS = 250;
 /** How long the lookup of a user waits for a server: less than the client's login timeout. */
 const LOGIN_MS = 20_000;
-/**
- * A server that is merely slow keeps its connections: they are closed only after this long without
- * any answer. The primary is given up only at the request of Outage, which has further evidence.
- */
-const SILENT_MS = { primary: 3_000, replica: 10_000 };
 const idOf = (role: string, { member, host, port }: ServerAddress): string =>
   `${role} ${member} ${host}:${port}`;
 
@@ -184,13 +180,13 @@ export class Servers {
   #refusal: ClientError | null = null;
   #tenure = tenureOf(null);
   #replicas: Server[] = [];
-  /** The primary's WAL positions over time, the newest last, from which lags are computed. */
-  #history: { at: number; position: Lsn }[] = [];
+  #lags = new Lags();
   /** The clients that take the router for the primary, by Login.key. */
   readonly #attended = new Map<string, Set<Login>>();
   readonly #serverOf = new WeakMap<Backend, Server>();
-  /** The connections of sessions that are away from their first replica, with its name. */
-  readonly #guests = new Map<Backend, string>();
+  /** The connections of sessions that are away from their first replica or zone, with homeOf(). */
+  readonly #guests = new Map<Backend, readonly string[]>();
+  #inZone: readonly string[] = [];
   readonly #waiting = new Set<() => void>();
   readonly #life = new Lifecycle(() => undefined);
 
@@ -301,6 +297,7 @@ export class Servers {
     this.#isClosed = isClosed;
     this.#isUpgrading = isUpgrading;
     this.obstacle = topology.obstacle;
+    this.#inZone = topology.inZone ?? [];
     if (restores !== this.#restores) this.builtIn = new Set();
     this.#restores = restores;
     const wanted = new Set<string>();
@@ -330,7 +327,7 @@ export class Servers {
     for (const server of this.#former)
       if (server.isPrimary && primary !== null && server.address.member !== primary.member) {
         disconnect(server);
-        this.#history = [];
+        this.#lags = new Lags();
       }
     if (primary !== null && primary.member !== this.#tenure.member) {
       this.#tenure.ending.abort();
@@ -410,13 +407,8 @@ export class Servers {
         const naming = lendName(backend, login.applicationName);
         if (naming !== null) await naming.catch(() => backend.close());
         if (!backend.retired && !backend.closed) {
-          if (
-            reader !== null &&
-            wish.home != null &&
-            wish.home !== backend.member &&
-            !wish.isCommon
-          )
-            this.#guests.set(backend, wish.home);
+          const home = homeOf(backend.member, wish.home ?? null, this.#inZone);
+          if (reader !== null && home.length > 0 && !wish.isCommon) this.#guests.set(backend, home);
           return backend;
         }
         backend.close();
@@ -712,40 +704,16 @@ export class Servers {
     );
     if (isCommon === true)
       return near.sort((a, b) => (a.address.member < b.address.member ? -1 : 1))[0] ?? null;
-    near.sort((a, b) => burdenOf(a) - burdenOf(b));
+    const fit = preferZone(near, this.#inZone).sort((a, b) => burdenOf(a) - burdenOf(b));
     const best =
-      near.find((one) => one.address.member === home && keepsUp(one)) ??
-      near.find(({ address }) => address.member === member) ??
-      near[0];
+      fit.find((one) => one.address.member === home && keepsUp(one)) ??
+      fit.find(({ address }) => address.member === member) ??
+      fit[0];
     if (best === undefined) return null;
-    if (after !== null && best.position < after) await this.#update(best);
+    if (after !== null && best.position < after) await update(best);
     if (after !== null && best.position < after) return null;
-    if (member !== null && member !== best.address.member) await this.#catchUp(best);
+    if (member !== null && member !== best.address.member) await catchUp(best, this.#primary);
     return this.#replicas.includes(best) ? best : null;
-  }
-
-  /** Gives the replica a moment to reach the primary, so that a move does not turn time back. */
-  async #catchUp(server: Server): Promise<void> {
-    if (this.#primary?.answers !== true) return;
-    const until = performance.now() + CATCH_UP_MS;
-    const wanted = await positionOf(this.#primary).catch(() => 0n);
-    while (server.position < wanted && keepsUp(server) && performance.now() < until) {
-      await this.#update(server);
-      if (server.position < wanted) await sleep(DRAIN_MS);
-    }
-  }
-
-  async #update(server: Server): Promise<void> {
-    const { isPrimary, probe } = server;
-    const wasInRecovery = probe.isInRecovery;
-    try {
-      server.position = await positionOf(server);
-      server.answers = true;
-      if (!isPrimary && wasInRecovery === true && !probe.isInRecovery) server.pool.vacate();
-    } catch {
-      server.answers = false;
-      if (!isPrimary && probe.silentMs >= SILENT_MS.replica) disconnect(server);
-    }
   }
 
   async #look(): Promise<void> {
@@ -753,23 +721,11 @@ export class Servers {
     if (this.builtIn.size === 0 && primary !== null)
       this.builtIn = await primary.probe.builtInFunctions();
     if (this.#replicas.length === 0) return;
-    const all = primary === null ? this.#replicas : [primary, ...this.#replicas];
-    await Promise.all(all.map((server) => this.#update(server)));
-    const now = performance.now();
-    const { maxLagMs } = this.#options;
-    if (primary !== null && primary.position !== this.#history.at(-1)?.position)
-      this.#history.push({ at: now, position: primary.position });
-    while (now - (this.#history[1]?.at ?? now) > Math.max(maxLagMs, HISTORY_MS))
-      this.#history.shift();
-    for (const server of this.#replicas) {
-      const missing = this.#history.find(({ position }) => position > server.position);
-      server.lagMs = missing === undefined ? 0 : now - missing.at;
-      if (server.lagMs > maxLagMs) server.pool.vacate();
-    }
+    await this.#lags.measure(primary, this.#replicas, this.#options.maxLagMs);
     const back = new Set(this.#replicas.filter(keepsUp).map(({ address }) => address.member));
     for (const [backend, home] of this.#guests) {
       // The session moves before its next transaction.
-      backend.retired ||= back.has(home);
+      backend.retired ||= home.some((member) => back.has(member));
       if (backend.retired || backend.closed) this.#guests.delete(backend);
     }
   }

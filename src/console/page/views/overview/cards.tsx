@@ -49,7 +49,7 @@ export function HostBox({
   return (
     <div class={`host ${isSilent ? 'apart' : ''}`} style={{ '--span': span }}>
       <div class="host-head small">
-        <span>{agent ? `${host} · ${agent.address}` : host}</span>
+        <span>{[host, agent?.address, agent?.zone].filter(Boolean).join(' · ')}</span>
         {isSilent && (
           <span class="silent">{t().silent(silence === undefined ? null : age(silence))}</span>
         )}

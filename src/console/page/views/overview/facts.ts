@@ -19,6 +19,7 @@ export interface Fact {
 export function factsOf(live: Live, group: GroupStatus, now: number): Fact[] {
   return [
     mayFail(live, group),
+    zoneLoss(group),
     restorable(live, group, now),
     elsewhere(live, group),
     lastChange(live, group, now),
@@ -63,6 +64,22 @@ function mayFail(live: Live, group: GroupStatus): Fact {
     label,
     value: safe.length > 3 ? t().oneOf(safe.length) : list(safe, 'or'),
     note: t().because(butNot, t().risks[cause]),
+  };
+}
+
+function zoneLoss({ zones: outlook }: GroupStatus): Fact | null {
+  if (outlook === undefined) return null;
+  const label = t().zoneLoss;
+  const unsafe = outlook.zones.filter(({ risks }) => risks.length > 0);
+  const worst = unsafe.find(({ keepsCommits }) => !keepsCommits) ?? unsafe[0];
+  if (worst === undefined) return { label, value: t().anyZone, note: t().keepsAll };
+  if (worst.risks.includes('no-primary')) return { label, value: t().notKnown };
+  const safe = outlook.zones.filter((one) => !unsafe.includes(one)).map(({ name }) => name);
+  const effect = (worst.keepsCommits ? t().stopsWrites : t().losesCommits)(worst.name);
+  return {
+    label,
+    value: safe.length === 0 ? t().noZone : t().zones(list(safe, 'or')),
+    note: t().because(effect, t().risks[worst.risks[0]!]),
   };
 }
 

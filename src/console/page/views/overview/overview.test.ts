@@ -129,6 +129,32 @@ describe('the facts', () => {
     expect(fact(0, demoLive())).toEqual(['not known', undefined]);
   });
 
+  it('say which zones may be lost, and the worst that another would do', () => {
+    const of = (...risks: Risk[][]): unknown => {
+      const zones = risks.map((own, index) => ({
+        name: 'abc'[index]!,
+        hosts: [],
+        keepsCommits: !own.includes('async'),
+        risks: own,
+      }));
+      const survives = risks.flat().length === 0;
+      return fact(
+        1,
+        demoLive([demoGroup({ zones: { survives, zones, awaited: [], advice: [] } })]),
+      );
+    };
+    expect(of([], [], [])).toEqual(['any one zone', 'all commits stay, and writes go on']);
+    expect(of(['votes'], [], [])).toEqual([
+      'zone b or c',
+      'without zone a, writes could stop: too few voters would be left',
+    ]);
+    expect(of(['majority'], ['async'])).toEqual([
+      'no zone',
+      'without zone b, commits could be lost: the last commits would be lost',
+    ]);
+    expect(of(['no-primary'])).toEqual(['not known', undefined]);
+  });
+
   it('count the risks of all datanodes for a sharded cluster', () => {
     const live = demoLive([
       demoGroup({ name: 'gtm', sharding: { datanodes: ['main'] } }),

@@ -55,6 +55,7 @@ function Overview({ live, group }: ViewProps): JSX.Element {
 }
 
 function Facts({ live, group }: OfGroup): JSX.Element {
+  const advice = group.zones?.advice ?? [];
   return (
     <dl class="key-facts">
       {factsOf(live, group, now.value).map(({ label, value, note, href }) => (
@@ -67,6 +68,16 @@ function Facts({ live, group }: OfGroup): JSX.Element {
           </dd>
         </div>
       ))}
+      {advice.length > 0 && (
+        <div class="zone-advice">
+          <dt class="small faint">{t().zoneAdvice}</dt>
+          {advice.map((one) => (
+            <dd class="small" lang="en">
+              {one.replaceAll('`', '')}
+            </dd>
+          ))}
+        </div>
+      )}
     </dl>
   );
 }

@@ -1,3 +1,4 @@
+import { RISK_TEXTS } from '../../../../model/zones.ts';
 import { texts } from '../../texts.ts';
 
 export const t = texts({
@@ -11,22 +12,20 @@ export const t = texts({
     oneOf: (hosts: number) => `one of ${hosts} hosts`,
     butNot: (hosts: string) => `but not ${hosts}`,
     because: (fact: string, cause: string) => `${fact}: ${cause}`,
-    risks: {
-      'no-primary': 'no primary is known to work',
-      machine: 'the hosts share a machine',
-      storage: 'it has the volume',
-      majority: 'no majority of agents would be left',
-      votes: 'too few voters would be left',
-      'no-successor': 'no replica would take over',
-      manual: 'failovers are manual',
-      paused: 'the cluster is paused',
-      async: 'the last commits would be lost',
-      router: 'no router would be left',
-    },
+    risks: RISK_TEXTS,
     onlyServer: (primary: string) => `PostgreSQL on ${primary}`,
     oneMachine: (name: string) =>
       `${name} would take over. All hosts are on one machine, which must not fail.`,
     successor: (name: string) => `${name} would take over`,
+
+    zoneLoss: 'Survives the loss of',
+    anyZone: 'any one zone',
+    noZone: 'no zone',
+    zones: (names: string) => `zone ${names}`,
+    keepsAll: 'all commits stay, and writes go on',
+    losesCommits: (zone: string) => `without zone ${zone}, commits could be lost`,
+    stopsWrites: (zone: string) => `without zone ${zone}, writes could stop`,
+    zoneAdvice: 'To survive the loss of any one zone',
 
     restorable: 'Point-in-time restore',
     upToNow: 'until now',
@@ -136,10 +135,20 @@ export const t = texts({
       paused: '集群已暂停',
       async: '最后的提交会丢失',
       router: '将没有可用的路由器',
+      unzoned: '未指定可用区的主机可能也在其中',
     },
     onlyServer: (primary) => `${primary} 的 PostgreSQL 崩溃`,
     oneMachine: (name) => `将由 ${name} 接管。各主机在同一台机器上，这台机器不能出故障。`,
     successor: (name) => `将由 ${name} 接管`,
+
+    zoneLoss: '可容忍的可用区故障',
+    anyZone: '任意一个可用区',
+    noZone: '无',
+    zones: (names) => `可用区 ${names}`,
+    keepsAll: '提交不丢失，写入可继续',
+    losesCommits: (zone) => `失去可用区 ${zone} 可能丢失提交`,
+    stopsWrites: (zone) => `失去可用区 ${zone} 可能无法写入`,
+    zoneAdvice: '要容忍任意一个可用区故障',
 
     restorable: '按时间点恢复',
     upToNow: '可恢复到此刻',
