@@ -139,6 +139,9 @@ interface Running {
   reject: (error: unknown) => void;
 }
 
+/** Otherwise glibc would take a copy's buffers from its heap, which hardly ever shrinks (mallopt(3)). */
+const LARGE_BUFFERS = { MALLOC_MMAP_THRESHOLD_: String(256 * 1024) };
+
 /** Runs tasks in a separate process, which starts as root and then switches to the account. */
 class OtherAccount implements Account {
   readonly user: OsUser;
@@ -197,7 +200,12 @@ class OtherAccount implements Account {
   async #start(): Promise<ChildProcess> {
     const child = forkBehind(programFile('tasks'), [], {
       cwd: '/',
-      env: { ...cleanEnvironment(), ...bookVariable(), ...accountVariable(this.user) },
+      env: {
+        ...cleanEnvironment(),
+        ...bookVariable(),
+        ...accountVariable(this.user),
+        ...LARGE_BUFFERS,
+      },
       // The last two flags avoid delays during a failover, as in NODE_FLAGS of common/process/launch.ts.
       execArgv: [
         '--expose-gc',
