@@ -160,6 +160,8 @@ export function removeTraces(backend: Backend): void {
   backend.traces = null;
   backend.state = NO_STATE;
   const { borrowedName } = backend;
+  // One write, and one wakeup of the server, for this and that request.
+  backend.cork();
   backend
     .run(borrowedName === null ? RESET : `${RESET}; ${setting(borrowedName)}`)
     .catch(() => backend.cut());
