@@ -43,6 +43,7 @@ const config = {
       settings: map(text),
       avoidsSocket: boolean,
       prefersTls: boolean,
+      clientCertificate: optional(object({ key: text, cert: text })),
       replicationUser: text,
     }),
   ),

@@ -58,6 +58,7 @@ export interface RouterConfig {
     avoidsSocket: boolean;
     /** Whether the servers have rules that ask for TLS, or for its certificate. */
     prefersTls: boolean;
+    clientCertificate?: { key: string; cert: string };
     /** The role that must not log in. */
     replicationUser: string;
   };

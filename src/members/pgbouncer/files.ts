@@ -73,8 +73,8 @@ export function filesOf(
     client_tls_cert_file: tls?.cert,
     client_tls_key_file: tls?.key,
     server_tls_ca_file: remoteTls !== null && 'ca' in remoteTls ? remoteTls.ca : undefined,
-    server_tls_cert_file: remoteTls?.cert,
-    server_tls_key_file: remoteTls?.key,
+    server_tls_cert_file: pgbouncer.clientCertificate?.cert,
+    server_tls_key_file: pgbouncer.clientCertificate?.key,
   }).flatMap(([key, pem]) => (pem ? [{ key, pem, file: key.replace(/_file$/, '.pem') }] : []));
   const server = `host='${target.host.replaceAll("'", "''")}' port=${target.port}`;
   const settings = {

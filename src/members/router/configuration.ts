@@ -182,11 +182,9 @@ function pgBouncerConfig(
     ...(certificate && { certificate }),
     // The manifest's check has refused the rules that can't be translated.
     hba: rules.flatMap((line) => pgBouncerRules(line) as string[]),
-    remoteTls: remoteTls && {
-      ...remoteTls,
-      ...(showsCertificate && pgBouncerCertificate(secrets)),
-    },
+    remoteTls,
     pgbouncer: {
+      ...(showsCertificate && { clientCertificate: pgBouncerCertificate(secrets) }),
       mode,
       settings,
       avoidsSocket: rules
