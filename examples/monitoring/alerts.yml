@@ -250,7 +250,7 @@ groups:
           runbook_url: "file:///usr/share/doc/pgorbit/docs/troubleshooting.md#a-full-disk"
 
       - alert: PgorbitArchiveStopped
-        expr: max by (cluster, group) (pgorbit_group_archive_wanted) == 1 unless max by (cluster, group) (pgorbit_archive_streaming) == 1
+        expr: max by (cluster, group) (pgorbit_group_archive_wanted) == 1 unless max by (cluster, group) (pgorbit_archive_streaming) == 1 or max by (cluster, group, repository) (pgorbit_archive_streaming{repository!=""}) == 0
         for: 5m
         labels: { severity: critical }
         annotations:

@@ -72,6 +72,10 @@ export async function relativesOf(system: SystemFolder): Promise<SystemFolder[]>
     .map((identifier) => sibling(system, identifier));
 }
 
+/** When the group's system last changed, in milliseconds since 1970; 0 if it never has. */
+export const lastSuccession = async (system: SystemFolder): Promise<number> =>
+  (await readSuccessions(system)).at(-1)?.at ?? 0;
+
 /** Whether another system has taken the place of this one. */
 export const isFormer = async (system: SystemFolder): Promise<boolean> =>
   (systemAt(await readSuccessions(system), Infinity) ?? identifierOf(system)) !==

@@ -74,6 +74,8 @@ export const RESCUE = format({
     manifest: text,
     secrets: secretsDocument,
     takenOver: texts,
+    /** The repositories that could not be reached. */
+    notLockedOut: optional(texts),
   }),
 });
 export type Rescue = Decoded<typeof RESCUE>;

@@ -50,6 +50,7 @@ const FEATURES = {
   pgbouncer: '0.5.0',
   'router-limits': '0.5.0',
   'router-certificate': '0.5.0',
+  'several-repositories': '0.5.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

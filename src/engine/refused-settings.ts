@@ -19,7 +19,10 @@ export async function refuseBadSettings(
 ): Promise<void> {
   const refused: string[] = [];
   for (const group of Object.values(spec.groups)) {
-    if (group.backup?.incremental != null && engine.major < INCREMENTAL_SINCE)
+    if (
+      [group, ...(group.repositories ?? [])].some(({ backup }) => backup?.incremental != null) &&
+      engine.major < INCREMENTAL_SINCE
+    )
       throw new PgorbitError(
         'setting-refused',
         `group ${group.name} asks for incremental backups, which need PostgreSQL ${INCREMENTAL_SINCE} or later, and this is ${engine.version}`,

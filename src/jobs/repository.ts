@@ -9,6 +9,8 @@ import { readApplied } from '../common/client/admin.ts';
 import { clusterName, withNamedCluster } from '../common/client/cluster.ts';
 import type { Control } from '../common/control.ts';
 import { groupAmong } from '../decide/cluster/names.ts';
+import { choiceOf, repositoriesOf } from '../model/repositories.ts';
+import type { NamedRepository } from '../model/restore.ts';
 
 export interface Place {
   /** A folder, or `s3://BUCKET/PREFIX`. */
@@ -17,6 +19,8 @@ export interface Place {
   cluster: string | undefined;
   /** The key that the manifest names for this repository. */
   keyFile?: string;
+  /** Present if none was named, and the manifest has several. `where` is the first. */
+  among?: NamedRepository[];
 }
 
 /**
@@ -31,6 +35,8 @@ export async function placeOf(
     spec: () => Promise<ClusterSpec>;
     /** The manifest as far as it is known without an agent. It may have the key of a named repository. */
     known?: () => Promise<ClusterSpec | null>;
+    /** Whether the caller chooses among several repositories, and says which. */
+    chooses?: boolean;
   },
 ): Promise<Place> {
   const said = request.named ?? control.env['PGORBIT_BACKUPS'];
@@ -42,10 +48,13 @@ export async function placeOf(
   }
   const spec = await request.spec();
   const { where, groups } = archivedTo(spec, request.group);
-  control.progress.note(
-    `the repository is ${where}, where cluster ${spec.cluster} archives ${groups.join(', ')}`,
-  );
-  return { where, cluster: spec.cluster, ...keyIn(control, spec, where) };
+  const choice = choiceOf(spec.groups[groups[0]!]!);
+  const others = choice.among?.slice(1).map(({ to }) => to);
+  if (others === undefined || request.chooses !== true)
+    control.progress.note(
+      `the repository is ${where}, where cluster ${spec.cluster} archives ${groups.join(', ')}${others ? `; --repo selects ${others.join(' or ')}` : ''}`,
+    );
+  return { where, cluster: spec.cluster, ...keyIn(control, spec, where), ...choice };
 }
 
 function keyIn(control: Control, spec: ClusterSpec | null, where: string): Pick<Place, 'keyFile'> {
@@ -63,7 +72,7 @@ export function archiveAt(
   const plain = (name: string): string =>
     isS3(name) ? name.replace(/\/+$/, '') : resolve(cwd, name);
   return [spec.groups[group ?? ''], ...Object.values(spec.groups)]
-    .flatMap((one) => one?.archive ?? [])
+    .flatMap((one) => repositoriesOf(one).map(({ archive }) => archive))
     .find(({ to }) => plain(to) === plain(where));
 }
 
@@ -75,12 +84,14 @@ export function placeOfBackups(
   control: Control,
   named: string | undefined,
   group: string | undefined,
+  chooses = false,
 ): Promise<Place> {
   const known = async (): Promise<ClusterSpec | null> =>
     (await readApplied(control.home, await clusterName(control)))?.spec ?? null;
   return placeOf(control, {
     named,
     group,
+    chooses,
     spec: () => knownSpec(control),
     // A repository that is named needs no cluster.
     known: () => known().catch(() => null),
@@ -108,7 +119,7 @@ export async function knownSpec(control: Control): Promise<ClusterSpec> {
 }
 
 /**
- * Returns the repository that the manifest archives the groups to. Pure. Throws `usage`,
+ * Returns the first repository that the manifest archives the groups to. Pure. Throws `usage`,
  * `no-such-group`.
  */
 export function archivedTo(
@@ -117,18 +128,25 @@ export function archivedTo(
 ): { where: string; groups: string[] } {
   const all = Object.values(spec.groups);
   const meant = wanted === undefined ? all : [groupAmong(all, wanted)];
-  const found = meant.flatMap(({ name, archive }) => (archive ? [{ name, to: archive.to }] : []));
-  const [where, ...others] = [...new Set(found.map(({ to }) => to))];
+  const found = meant.filter(({ archive }) => archive !== null);
+  const where = found[0]?.archive?.to;
+  const lists = new Set(
+    found.map((one) =>
+      repositoriesOf(one)
+        .map(({ archive }) => archive.to)
+        .join(', '),
+    ),
+  );
   if (where === undefined)
     throw new PgorbitError(
       'usage',
       `no repository was named, and the manifest of cluster ${spec.cluster} names none for ${meant.map(({ name }) => name).join(', ')}`,
       { hint: `${NAMING}; so does the key \`archive\` of a group, in the manifest` },
     );
-  if (others.length > 0)
+  if (lists.size > 1)
     throw new PgorbitError(
       'usage',
-      `no repository was named, and the groups of cluster ${spec.cluster} are archived to ${[where, ...others].join(' and to ')}`,
+      `no repository was named, and the groups of cluster ${spec.cluster} are archived to ${[...lists].join(' and to ')}`,
       {
         hint: `name the group, one of ${found.map(({ name }) => name).join(', ')}, or --repo REPOSITORY`,
       },

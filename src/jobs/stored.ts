@@ -9,15 +9,23 @@ import { SystemFolder, systemsOf, type Whose } from '../backup/repository.ts';
 import { chainOf } from '../backup/verify.ts';
 import { PgorbitError, hasCode } from '../system/errors.ts';
 import type { Control } from '../common/control.ts';
-import { placeOfBackups, repositoryOf, type RepositoryOptions } from './repository.ts';
+import { placeOfBackups, repositoryOf, type RepositoryOptions, type Place } from './repository.ts';
 import type { Store } from '../backup/store.ts';
 import { formatLsn, type Lsn } from '../system/lsn.ts';
 import type { BackupInfo } from '../contract/backups.ts';
+import type { NamedRepository } from '../model/restore.ts';
 
 export interface StoredOptions extends RepositoryOptions {
   /** The repository. Default: PGORBIT_BACKUPS, or else the manifest's `archive`. */
   repo?: string;
   group?: string;
+  /** For a restore or an undo: the repositories to choose among, in place of `repo`. */
+  among?: NamedRepository[];
+}
+
+export interface Selected {
+  store: Store;
+  whose: Whose;
 }
 
 export interface StoredBackup {
@@ -26,12 +34,16 @@ export interface StoredBackup {
 }
 
 /** Opens the repository and selects a cluster and group. Throws `usage`, `no-such-backup`. */
-export async function openSelected(
+export async function openSelected(control: Control, options: StoredOptions): Promise<Selected> {
+  return openPlace(control, options, await placeOfBackups(control, options.repo, options.group));
+}
+
+export async function openPlace(
   control: Control,
   options: StoredOptions,
-): Promise<{ store: Store; whose: Whose }> {
+  { where, cluster, keyFile }: Place,
+): Promise<Selected> {
   const { repo, group } = options;
-  const { where, cluster, keyFile } = await placeOfBackups(control, repo, group);
   const isOwn = !(repo ?? control.env['PGORBIT_BACKUPS']) && !isS3(where);
   const store = await repositoryOf(control, where, { keyFile, ...options }).catch(
     (error: unknown) => {

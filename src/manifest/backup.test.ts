@@ -57,3 +57,63 @@ describe('`backup`', () => {
     ]);
   });
 });
+
+describe('`backup` as a list', () => {
+  const NEAR = '{ to: near, full: daily 02:30 }';
+  const FAR =
+    '{ to: "s3://b/far", full: every 7d, incremental: every 1d, key_file: key, archive: { hosts: [h1] } }';
+  const changes = (before: string, after: string) =>
+    diffSpecs(specOf(`backup: ${before}`), specOf(`backup: ${after}`)).filter(
+      ({ kind }) => kind === 'group',
+    );
+
+  it('gives each repository its own settings', () => {
+    const { main } = specOf(`backup: [${NEAR}, ${FAR}]`).groups;
+    const near = specOf(`backup: ${NEAR}`).groups['main']!;
+    expect(near).not.toHaveProperty('repositories');
+    expect(main).toMatchObject({
+      archive: near.archive,
+      backup: near.backup,
+      settings: { summarize_wal: 'on' },
+      repositories: [
+        { archive: near.archive, backup: near.backup },
+        {
+          archive: {
+            to: 's3://b/far',
+            flushMs: 10_000,
+            hosts: ['h1'],
+            packing: { keyFile: '/etc/shop/key' },
+          },
+          backup: { to: 's3://b/far', full: 'every 7d' },
+        },
+      ],
+    });
+  });
+
+  it.each([
+    ['backup: []', 'a list of 1 to 4 repositories'],
+    ['backup: [{ to: /a }, { to: /b }, { to: /c }, { to: /d }, { to: /e }]', '1 to 4 repositories'],
+    ['backup: [{ to: /a }, { full: daily 02:30 }]', 'names no repository'],
+    ['backup: [{ to: /a }, { to: /b, ful: daily 02:30 }]', 'unknown key `ful`'],
+    ['backup: [{ to: /a }, { to: /a/ }]', 'is listed twice'],
+    ['backup: [{ to: "s3://b/a/x" }, { to: "s3://b/a" }]', 'inside the other'],
+    ['backup: [{ to: /a }, { to: "ftp://b" }]', 'neither a folder nor'],
+    ['backup: [{ to: /a }, { to: /b, incremental: every 1d }]', 'without a schedule for full'],
+    ['backup: [{ to: /a }, { to: /b, archive: { hosts: [h2] } }]', 'no member on host `h2`'],
+    ['archive: /a, backup: [{ to: /a }, { to: /b }]', 'WAL is archived to each'],
+    ['backup: { to: /a, archive: { flush: 2s } }', 'only the entries of a list'],
+    ['sharding: { datanodes: [dn1] }, backup: [{ to: /a }, { to: /b }]', 'only one repository'],
+  ])('refuses %s', (keys, message) => {
+    expect(() => specOf(keys)).toThrow(message);
+  });
+
+  it('is compared by place', () => {
+    expect(changes(NEAR, `[${NEAR}]`)).toEqual([]);
+    expect(changes(`[${NEAR}, ${FAR}]`, `[${FAR}, ${NEAR}]`)).toMatchObject([
+      { field: 'backup.to', refused: null },
+    ]);
+    expect(
+      changes(`[${FAR}, ${NEAR}]`, `[${FAR}, { to: near, full: daily 02:30, key_file: key }]`),
+    ).toMatchObject([{ field: 'backup.key_file of /etc/shop/near', refused: expect.any(Object) }]);
+  });
+});

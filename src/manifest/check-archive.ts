@@ -3,17 +3,33 @@ import { relative } from 'node:path';
 import { inValue, valueAt, type Problems } from './problem.ts';
 import type { GroupInput } from './check-input.ts';
 import { OBJECT_STORE, suggest } from './words.ts';
+import type { ArchiveSettings } from '../model/spec.ts';
 
-export function* checkArchives({ spec, raw, group, at: where, isValid }: GroupInput): Problems {
+export function* checkArchives(input: GroupInput): Problems {
+  const { raw, group, at: where, isValid } = input;
+  for (const [i, { archive }] of (group.repositories ?? []).entries()) {
+    const entry = [...where, 'backup', String(i)];
+    if (archive.to !== '' && isValid(...entry, 'to'))
+      yield* checkArchive(input, archive, entry, [...entry, 'archive']);
+  }
   const at = [...where, valueAt(raw, [...where, 'archive']) == null ? 'backup' : 'archive'];
-  if (group.archive === null || !isValid(...at)) return;
-  const { to, source, hosts } = group.archive;
+  if (group.repositories === undefined && group.archive !== null && isValid(...at))
+    yield* checkArchive(input, group.archive, at, at);
+}
+
+/** `owner` is the path of the mapping with `to`, and `at` that of the other keys. */
+function* checkArchive(
+  { spec, group, isValid }: GroupInput,
+  { to, source, hosts }: ArchiveSettings,
+  owner: string[],
+  at: string[],
+): Problems {
   const members = Object.values(group.members);
 
   if (OBJECT_STORE.test(to)) {
     if (!/^s3:\/\/[^/]+/i.test(to))
       yield inValue(
-        [...at, 'to'],
+        [...owner, 'to'],
         `${to} is neither a folder nor an s3:// URL`,
         'a folder, or `s3://BUCKET/PREFIX`',
       );
@@ -24,7 +40,7 @@ export function* checkArchives({ spec, raw, group, at: where, isValid }: GroupIn
     );
     if (volume !== undefined)
       yield inValue(
-        [...at, 'to'],
+        [...owner, 'to'],
         `${to} is on volume \`${volume.name}\`, so the archive would be lost together with the data`,
         'a folder on another disk',
       );

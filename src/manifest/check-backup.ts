@@ -3,13 +3,15 @@ import { isOff } from '../engine/settings.ts';
 import type { GroupInput } from './check-input.ts';
 import { inKey, inValue, valueAt, type Problems } from './problem.ts';
 import { INCREMENTAL_SINCE } from '../model/versions.ts';
+import type { GroupSpec, RepositorySpec } from '../model/spec.ts';
 
-export function* checkBackup({ spec, raw, group, at: where, isValid }: GroupInput): Problems {
+export function* checkBackup(input: GroupInput): Problems {
+  const { spec, group, at: where, isValid } = input;
   const at = [...where, 'backup'];
-  const { backup, archive } = group;
-  if (backup === undefined || !isValid(...at)) return;
-  const groups = Object.values(spec.groups);
-  const gtm = groups.find(({ sharding }) => sharding?.datanodes.includes(group.name));
+  if (group.backup === undefined || !isValid(...at)) return;
+  const gtm = Object.values(spec.groups).find(({ sharding }) =>
+    sharding?.datanodes.includes(group.name),
+  );
   if (gtm !== undefined) {
     yield inKey(
       at,
@@ -18,6 +20,63 @@ export function* checkBackup({ spec, raw, group, at: where, isValid }: GroupInpu
     );
     return;
   }
+  if (group.repositories === undefined) {
+    if (valueAt(input.raw, [...at, 'archive']) !== undefined)
+      yield inKey(
+        [...at, 'archive'],
+        'only the entries of a list have their own `archive`',
+        '`archive` beside `backup`, with `to`',
+      );
+    return yield* checkEntry(input, group, at);
+  }
+  yield* checkList(input, group.repositories, at);
+  for (const [i, entry] of group.repositories.entries())
+    yield* checkEntry(input, entry, [...at, String(i)]);
+}
+
+const asFolder = (to: string): string => to.replace(/\/*$/, '/');
+
+function* checkList(
+  { raw, group, at: where, isValid }: GroupInput,
+  entries: readonly RepositorySpec[],
+  at: string[],
+): Problems {
+  if (valueAt(raw, [...where, 'archive']) != null)
+    yield inKey(
+      [...where, 'archive'],
+      '`backup` is a list, and WAL is archived to each of its repositories',
+      'no `archive` here; an entry of the list can have `archive: { source, flush, hosts }`',
+    );
+  if (group.sharding !== undefined && entries.length > 1)
+    yield inKey(
+      at,
+      'a sharded cluster has only one repository',
+      'one entry; `pgorbit backup --repo REPOSITORY` takes a single backup elsewhere',
+    );
+  const places = entries.map(({ archive }) => archive.to);
+  const isNamed = (i: number): boolean => places[i] !== '' && isValid(...at, String(i), 'to');
+  for (const [i, to] of places.entries()) {
+    const other = places.slice(0, i).find((one, j) => {
+      const [a, b] = [asFolder(one), asFolder(to)];
+      return isNamed(i) && isNamed(j) && (a.startsWith(b) || b.startsWith(a));
+    });
+    if (other !== undefined)
+      yield inValue(
+        [...at, String(i), 'to'],
+        asFolder(other) === asFolder(to)
+          ? `the repository ${to} is listed twice`
+          : `one of the repositories ${other} and ${to} is inside the other`,
+        'a separate place for each entry',
+      );
+  }
+}
+
+function* checkEntry(
+  { spec, raw, group, at: where, isValid }: GroupInput,
+  { backup, archive }: Pick<GroupSpec, 'backup' | 'archive'>,
+  at: string[],
+): Problems {
+  if (backup === undefined) return;
   if (backup.keep === null && isValid(...at, 'keep') && valueAt(raw, [...at, 'keep']) !== undefined)
     yield inValue(
       [...at, 'keep'],
@@ -25,7 +84,7 @@ export function* checkBackup({ spec, raw, group, at: where, isValid }: GroupInpu
       '`{ days: 14 }`, or no `keep` to keep everything',
     );
   if (!isValid(...at, 'to') || !isValid(...where, 'archive', 'to')) return;
-  if (archive === null) {
+  if (archive === null || archive.to === '') {
     yield inKey(
       at,
       '`backup` names no repository',
@@ -53,7 +112,7 @@ export function* checkBackup({ spec, raw, group, at: where, isValid }: GroupInpu
       'without a schedule for full backups, each backup would depend on all earlier ones for ever',
       'also `full`, such as `full: sunday 02:30`',
     );
-  for (const { name, settings } of groups)
+  for (const { name, settings } of Object.values(spec.groups))
     if (name === group.name || group.sharding?.datanodes.includes(name))
       if (isOff(settings['summarize_wal'] ?? 'on'))
         yield inKey(

@@ -12,6 +12,7 @@ import type {
   MemberSpec,
   Retention,
   VolumeSpec,
+  RepositorySpec,
 } from '../model/spec.ts';
 import type { Change } from '../model/change.ts';
 import type { NotifyTarget } from '../model/notify.ts';
@@ -24,6 +25,7 @@ import { needsCollector } from '../engine/settings.ts';
 import { logFields, memoryText } from './group-keys.ts';
 import { shareText, sharingOf } from './sizing.ts';
 import { same } from '../system/same.ts';
+import { hasSeveral, repositoriesOf } from '../model/repositories.ts';
 
 export { formatChanges } from './change.ts';
 export type { Change };
@@ -271,11 +273,13 @@ function groupChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[
       reason: 'the data of the members are stored there',
       instead: `restore \`${field}: ${from}\`; to move the data, create another group and use pg_dump or logical replication`,
     });
-  const wanted = freeFields(a);
+  const isList = hasSeveral(b) || hasSeveral(a);
+  const free = (group: GroupSpec): Record<string, string> => freeFields(group, !isList);
+  const wanted = free(a);
   return [
     ...fixed('storage', b.storage, a.storage),
     ...(a.storage === b.storage ? fixed('volume', b.volume ?? 'none', a.volume ?? 'none') : []),
-    ...Object.entries(freeFields(b)).flatMap(([field, from]) =>
+    ...Object.entries(free(b)).flatMap(([field, from]) =>
       compare(
         field,
         from,
@@ -283,6 +287,7 @@ function groupChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[
         field === 'backup.key_file' ? refuseKey(b, a) : null,
       ),
     ),
+    ...(isList ? listChanges(b, a) : []),
     ...compare('wal', b.wal ?? 'none', a.wal ?? 'none', 'restart'),
     ...logChanges(b, a),
     ...settingChanges(b, a, major),
@@ -399,7 +404,10 @@ function refuseDatanodes(
 }
 
 /** The archiver would stop. The path of the key may change. */
-function refuseKey({ archive: before }: GroupSpec, { archive: after }: GroupSpec): Refusal | null {
+function refuseKey(
+  { archive: before }: Pick<GroupSpec, 'archive'>,
+  { archive: after }: Pick<GroupSpec, 'archive'>,
+): Refusal | null {
   if (before === null || before.to !== after?.to) return null;
   if (Boolean(before.packing?.keyFile) === Boolean(after.packing?.keyFile)) return null;
   return {
@@ -414,13 +422,10 @@ const listText = (lines: string[] = []): string => lines.join('; ') || 'none';
  * The keys of a group that can always be changed, with their values as in a manifest. An archive or
  * a router that is absent has only one key, so that adding or removing it is a single change.
  */
-const freeFields = ({
-  logger,
-  archive,
-  backup,
-  router,
-  ...g
-}: GroupSpec): Record<string, string> => ({
+const freeFields = (
+  { logger, router, ...g }: GroupSpec,
+  withRepository: boolean,
+): Record<string, string> => ({
   commit: g.commit,
   failover: g.failover,
   reinit: g.reinit ?? 'automatic',
@@ -443,6 +448,17 @@ const freeFields = ({
   'logger.limit': formatSize(logger.maxBytes),
   'logger.send_timeout': formatDuration(logger.sendTimeoutMs),
   'logger.packet': formatSize(logger.packetBytes),
+  ...(withRepository && repositoryFields(g)),
+  pg_hba: listText(g.hba),
+  pg_ident: listText(g.ident),
+  ...routerFields(router),
+  ...pgBouncerFields(g.pgbouncer),
+});
+
+const repositoryFields = ({
+  archive,
+  backup,
+}: Pick<GroupSpec, 'archive' | 'backup'>): Record<string, string> => ({
   'archive.to': archive?.to ?? 'none',
   ...(archive && {
     'archive.source': archive.source ?? 'automatic',
@@ -461,11 +477,31 @@ const freeFields = ({
   'backup.verify': backup?.verify?.schedule ?? 'none',
   'backup.verify.sql': listText(backup?.verify?.sql),
   'backup.verify.database': backup?.verify?.database ?? 'default',
-  pg_hba: listText(g.hba),
-  pg_ident: listText(g.ident),
-  ...routerFields(router),
-  ...pgBouncerFields(g.pgbouncer),
 });
+
+/** Entries are compared by their place, so that a new order changes only the list itself. */
+function listChanges(b: GroupSpec, a: GroupSpec): Change[] {
+  const compare = fieldsOf('group', a.name);
+  const [before, after] = [repositoriesOf(b), repositoriesOf(a)];
+  const places = (all: RepositorySpec[]): string =>
+    all.map(({ archive }) => archive.to).join(', ') || 'none';
+  return [
+    ...compare('backup.to', places(before), places(after)),
+    ...after.flatMap((to) => {
+      const from = before.find(({ archive }) => archive.to === to.archive.to);
+      const wanted = repositoryFields(to);
+      return Object.entries(from === undefined ? {} : repositoryFields(from)).flatMap(
+        ([field, value]) =>
+          compare(
+            `${field} of ${to.archive.to}`,
+            value,
+            wanted[field]!,
+            field === 'backup.key_file' ? refuseKey(from!, to) : null,
+          ),
+      );
+    }),
+  ];
+}
 
 const formatRetention = (keep: Retention): string =>
   Object.entries(keep)

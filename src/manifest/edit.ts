@@ -8,7 +8,16 @@
  * for example because a YAML alias repeats it in another place.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { isAlias, isMap, isScalar, parseDocument, stringify, type Document, type Node } from 'yaml';
+import {
+  isAlias,
+  isMap,
+  isScalar,
+  isSeq,
+  parseDocument,
+  stringify,
+  type Document,
+  type Node,
+} from 'yaml';
 import { PgorbitError } from '../system/errors.ts';
 import { isObject } from '../model/schema.ts';
 import type { EngineSpec, MemberSpec, Role } from '../model/spec.ts';
@@ -221,7 +230,10 @@ function createMap(text: string, doc: Document.Parsed, path: Path, line: string)
 
 /** Does not follow aliases and merge keys, whose text belongs to another place. */
 const nodeAt = (doc: Document.Parsed, path: Path): unknown =>
-  path.reduce<unknown>((node, key) => pairOf(node, key)?.value, doc.contents);
+  path.reduce<unknown>(
+    (node, key) => (isSeq(node) ? node.items[Number(key)] : pairOf(node, key)?.value),
+    doc.contents,
+  );
 
 /** What the document has to mean after setEntry(). */
 function dataWith(doc: Document.Parsed, path: Path, key: string, value: unknown): Data {

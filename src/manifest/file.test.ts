@@ -194,3 +194,8 @@ it('takes `$` literally if it is escaped, or if the manifest is in force already
   const stored = loadManifest(typed('/home/me', '$HOME'), { file: 'm.yaml', baseDir: '/srv' });
   expect(stored).toMatchObject({ spec: literal });
 });
+
+it('looks for variables in the paths of a list of repositories', () => {
+  const text = `cluster: shop\nhosts: { h1: 127.0.0.1 }\ngroups:\n  main: { storage: local, members: { n1: primary }, backup: [{ to: /a }, { to: $HOME/b }] }\n`;
+  expect(read(text)).toContain('the path contains `$HOME`');
+});

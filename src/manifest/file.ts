@@ -4,7 +4,7 @@
  * so that a manifest that is in force already always loads. Pure.
  */
 import { join } from 'node:path';
-import { isScalar, visit, type Document, type Scalar } from 'yaml';
+import { isScalar, isSeq, visit, type Document, type Scalar } from 'yaml';
 import { decodeText } from '../system/text.ts';
 import { errorsOf, type ManifestError } from './load.ts';
 import { valuesOf } from './locate.ts';
@@ -62,7 +62,7 @@ export function decodeManifest(bytes: Buffer, file: string, userHome: string): M
   };
 }
 
-/** The places where a manifest has paths; `*` is any name. */
+/** The places where a manifest has paths; `*` is any name, or any entry of a list. */
 const PATHS = [
   'engine.bin',
   'volumes.*',
@@ -71,6 +71,8 @@ const PATHS = [
   'groups.*.archive.to',
   'groups.*.backup.to',
   'groups.*.backup.key_file',
+  'groups.*.backup.*.to',
+  'groups.*.backup.*.key_file',
   'groups.*.members.*.path',
   'groups.*.roles.*.password_file',
 ];
@@ -78,6 +80,7 @@ const PATHS = [
 function pathsIn(doc: Document.Parsed): Scalar[] {
   const below = (node: unknown, [step, ...rest]: string[]): unknown[] => {
     if (step === undefined) return [node];
+    if (step === '*' && isSeq(node)) return node.items.flatMap((one) => below(one, rest));
     const values = valuesOf(doc, node);
     return (step === '*' ? [...values.values()] : [values.get(step)]).flatMap((one) =>
       below(one, rest),

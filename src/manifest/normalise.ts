@@ -104,8 +104,10 @@ function withSharding(groups: Record<string, GroupSpec>): Record<string, GroupSp
 }
 
 /** Gives `node` what the backups of `owner` need. That is the group itself, or its gtm. */
-function serveBackups(node: GroupSpec, { backup: backups, archive: archived }: GroupSpec): void {
-  if (backups?.incremental != null) node.settings = { summarize_wal: 'on', ...node.settings };
+function serveBackups(node: GroupSpec, owner: GroupSpec): void {
+  const { archive: archived } = owner;
+  if ([owner, ...(owner.repositories ?? [])].some((one) => one.backup?.incremental != null))
+    node.settings = { summarize_wal: 'on', ...node.settings };
   if (archived?.packing !== undefined && node.archive?.to === archived.to)
     node.archive.packing = archived.packing;
 }
@@ -148,8 +150,6 @@ function volume(name: string, value: unknown, baseDir: string): VolumeSpec {
 
 function group(name: string, value: Mapping, onlyHost: string, baseDir: string): GroupSpec {
   const share = value['reclone_above'];
-  const backups = mapping(value['backup']);
-  const archived = archive(value['archive'] ?? text(backups['to']), backups, baseDir);
   const reinit = text(value['reinit']) as GroupSpec['reinit'];
   const stallTimeoutMs = duration(value['stall_timeout']);
   return {
@@ -181,8 +181,7 @@ function group(name: string, value: Mapping, onlyHost: string, baseDir: string):
       GROUP.withoutMajority,
     requireTls: (value['require_tls'] as boolean | undefined) ?? GROUP.requireTls,
     logger: logger(mapping(value['logger'])),
-    archive: archived,
-    ...(value['backup'] != null && { backup: backup(backups, archived, baseDir) }),
+    ...repositories(value, baseDir),
     // A sharded group has a router by default, because the router serves as its coordinator.
     router: router(value['router'] ?? value['sharding'] !== undefined, baseDir),
     ...(Boolean(value['pgbouncer']) && {
@@ -245,6 +244,30 @@ function logger(value: Mapping): LoggerSettings {
 
 const place = (to: string, baseDir: string): string =>
   OBJECT_STORE.test(to) ? to : resolve(baseDir, to);
+
+/** The placeholder for an entry without `to`. */
+const NOWHERE: ArchiveSettings = { to: '', source: null, flushMs: ARCHIVE.flushMs, hosts: null };
+
+function repositories(
+  value: Mapping,
+  baseDir: string,
+): Pick<GroupSpec, 'archive' | 'backup' | 'repositories'> {
+  const written = value['backup'];
+  if (!Array.isArray(written)) {
+    const backups = mapping(written);
+    const archived = archive(value['archive'] ?? text(backups['to']), backups, baseDir);
+    return {
+      archive: archived,
+      ...(written != null && { backup: backup(backups, archived, baseDir) }),
+    };
+  }
+  const all = written.map(mapping).map((entry) => {
+    const to = text(entry['to']);
+    const archived = archive({ ...mapping(entry['archive']), to }, entry, baseDir) ?? NOWHERE;
+    return { archive: archived, backup: backup(entry, archived, baseDir) };
+  });
+  return { archive: null, ...all[0], repositories: all };
+}
 
 function archive(value: unknown, backups: Mapping, baseDir: string): ArchiveSettings | null {
   const full = mapping(value);

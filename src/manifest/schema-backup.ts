@@ -4,6 +4,7 @@ import { BACKUP } from './defaults.ts';
 import { isSchedule, isTimezone, SCHEDULE_FORMS } from './schedule.ts';
 import { integer, mapping, path, rate, shortOrMapping } from './schema-parts.ts';
 import { parseCompression } from './units.ts';
+import { MOST_REPOSITORIES } from '../model/repositories.ts';
 
 const checked = (isValid: (text: string) => boolean, error: string) =>
   z.string({ error }).refine(isValid, { error });
@@ -35,7 +36,7 @@ const Verify = shortOrMapping(testSchedule, 'a schedule, or `{ schedule, sql, da
     .optional(),
 });
 
-export const Backup = mapping('a mapping such as `{ to: /srv/backups, full: daily 02:30 }`', {
+const BACKUP_KEYS = {
   to: path(
     'a folder, or `s3://BUCKET/PREFIX`',
     'The repository, to which WAL is archived as well. Default: that of `archive`.',
@@ -70,4 +71,19 @@ export const Backup = mapping('a mapping such as `{ to: /srv/backups, full: dail
     'The file with the key that encrypts backups and WAL, the same on all archiving hosts. Default: no encryption.',
   ).optional(),
   verify: Verify.describe('Scheduled test restores. Default: none.').optional(),
-});
+};
+
+const ONE = 'a mapping such as `{ to: /srv/backups, full: daily 02:30 }`';
+const COUNT = `a list of 1 to ${MOST_REPOSITORIES} repositories`;
+
+/** @param archiveKeys those of a group's `archive`, apart from `to` */
+export function backupOf<S extends z.core.$ZodLooseShape>(archiveKeys: S) {
+  const entry = mapping(ONE, {
+    ...BACKUP_KEYS,
+    archive: mapping('`{ source, flush, hosts }`', archiveKeys)
+      .describe('Only in a list: how WAL is archived to this repository.')
+      .optional(),
+  });
+  const several = z.array(entry).min(1, { error: COUNT }).max(MOST_REPOSITORIES, { error: COUNT });
+  return z.union([entry, several], { error: `${ONE}, or a list of them` });
+}

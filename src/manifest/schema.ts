@@ -8,7 +8,7 @@ import * as z from 'zod';
 import { ARCHIVE, ENGINE, GROUP, LOGS, MEMBER, VOLUME } from './defaults.ts';
 import { NAME, SETTING_NAME } from './names.ts';
 import { Notify } from './notify.ts';
-import { Backup } from './schema-backup.ts';
+import { backupOf } from './schema-backup.ts';
 import { PgBouncer, Router } from './schema-routers.ts';
 import {
   bytes,
@@ -279,8 +279,7 @@ const repository = path(
   'a folder, or `s3://BUCKET/PREFIX`',
   'The repository: s3://BUCKET/PREFIX, or a folder (absolute or relative to the manifest) that all archiving hosts share, such as a network mount.',
 );
-const Archive = shortOrMapping(repository, 'a repository, or `{ to, source, flush, hosts }`', {
-  to: repository,
+const ARCHIVE_KEYS = {
   source: z
     .enum(['primary', 'logger', 'replica'], { error: 'the source of the WAL' })
     .describe(
@@ -298,6 +297,10 @@ const Archive = shortOrMapping(repository, 'a repository, or `{ to, source, flus
   hosts: hostList
     .describe('The hosts that may archive. Default: every host with a member of the group.')
     .optional(),
+};
+const Archive = shortOrMapping(repository, 'a repository, or `{ to, source, flush, hosts }`', {
+  to: repository,
+  ...ARCHIVE_KEYS,
 });
 
 const memoryForm = `\`auto\`, or a size of at least ${formatSize(LEAST_MEMORY)} with its unit: \`16GB\``;
@@ -440,8 +443,11 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
   archive: Archive.nullable()
     .describe("Where the cluster archives the group's WAL. Default: WAL is not archived.")
     .optional(),
-  backup: Backup.nullable()
-    .describe('Scheduled backups, how they are stored, and how long they are kept. Default: none.')
+  backup: backupOf(ARCHIVE_KEYS)
+    .nullable()
+    .describe(
+      'Scheduled backups, how they are stored, and how long they are kept. A list has one entry for each repository. Default: none.',
+    )
     .optional(),
   router: Router.nullable()
     .describe(

@@ -121,6 +121,13 @@ const archiveStatus = object({
 });
 export type ArchiveStatus = TypeOf<typeof archiveStatus>;
 
+const repositoryStatus = object({
+  archive: archiveStatus,
+  backups: optional(backupStatus),
+  restorable: optional(nullable(boolean)),
+});
+export type RepositoryStatus = TypeOf<typeof repositoryStatus>;
+
 /** A group's router on one host. */
 const routerStatus = object({
   /** The name of a coordinator, or `pgbouncer`. Other routers have none. */
@@ -224,6 +231,12 @@ const groupStatus = object({
   backups: optional(backupStatus),
   /** Whether a backup can be restored to the present; null if that is not known. */
   restorable: optional(nullable(boolean)),
+  repositories: optional(
+    described(
+      list(repositoryStatus),
+      'all repositories, if there are several; `archive` and `backups` are those of the first',
+    ),
+  ),
   slots: optional(described(list(slotStatus), "the users' replication slots; absent if none")),
   oldestXmin: optional(described(xminHolder, 'what holds back vacuum on the primary the most')),
   zones: optional(

@@ -20,6 +20,12 @@ import {
  */
 export const ARCHIVE_SLOT = 'pgorbit__archive';
 
+/** Each archiver has a slot of its own, so that one that lags costs the others no WAL. */
+export const archiveSlot = (index: number): string =>
+  index === 0 ? ARCHIVE_SLOT : `${ARCHIVE_SLOT}_${index}`;
+
+export const isArchiveSlot = (slot: string): boolean => slot.startsWith(ARCHIVE_SLOT);
+
 export type BackupKind = 'full' | 'incremental';
 
 export const backupStatus = object({

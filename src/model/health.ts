@@ -179,7 +179,10 @@ export const REASONS = {
     (host, { name, error }: With<'name' | 'error'>) =>
       `${name || 'the router'} on ${host} accepts no clients${after(': ', error)}`,
   ],
-  'archive-failing': ['degraded', (_, { error }: With<'error'>) => `WAL is not archived: ${error}`],
+  'archive-failing': [
+    'degraded',
+    (to, { error }: With<'error'>) => `WAL is not archived${to && ` to ${to}`}: ${error}`,
+  ],
   'backup-problem': ['degraded', told],
   'adoption-problem': ['degraded', told],
   'name-problem': ['degraded', told],

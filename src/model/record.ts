@@ -480,6 +480,8 @@ export const groupRecord = object({
   slots: optional(primarySlots),
   /** Absent if the cluster has never archived WAL for this group. */
   archive: optional(archiveRecord),
+  /** The archivers from index 1 on (repositories.ts). Absent if there has never been a second. */
+  otherArchives: optional(list(archiveRecord)),
   operation: nullable(operation),
   /** The restore in place that is in progress. Unlike an operation, it outlasts a failover. */
   restore: optional(restore),

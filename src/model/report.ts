@@ -359,6 +359,8 @@ export type RouterReport = TypeOf<typeof routerReport>;
 export const archiveReport = object({
   ...fieldsOf(archiveProgress),
   group: text,
+  /** Which of the group's archivers this is. Absent for 0. */
+  index: optional(number),
   host: text,
   /** The epoch of the assignment that this report refers to; 0 if the agent knows of none. */
   epoch: number,

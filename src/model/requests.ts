@@ -5,6 +5,7 @@
 import * as z from 'zod';
 import { NEWEST, OLDEST } from './versions.ts';
 import { PASSWORD_LENGTH } from './declared.ts';
+import { MOST_REPOSITORIES } from './repositories.ts';
 
 export const name = z.string().min(1).max(256);
 export const port = z.int().min(1).max(65_535);
@@ -191,6 +192,16 @@ export const restoreAction = z.discriminatedUnion('do', [
     source: z.strictObject({
       kind: z.literal('backup'),
       repository: z.string().regex(/^(\/|s3:\/\/)/),
+      among: z
+        .array(
+          z.strictObject({
+            to: z.string().regex(/^(\/|s3:\/\/)/),
+            keyFile: z.string().max(4096).exactOptional(),
+          }),
+        )
+        .min(1)
+        .max(MOST_REPOSITORIES)
+        .exactOptional(),
       backup: name,
       target: name,
       timeline: z.int().min(1).exactOptional(),

@@ -22,10 +22,16 @@ import { engineSpec } from './spec.ts';
 import { databaseSystem, upgradedData, type Purpose } from './upgrade.ts';
 import { begun } from './operation.ts';
 
+/** One of a group's repositories, with the key that the manifest names for it. */
+const namedRepository = object({ to: text, keyFile: optional(text) });
+export type NamedRepository = TypeOf<typeof namedRepository>;
+
 /** Where the data come from. Paths are those of the host that prepares them. */
 const restoreSource = variants({
   backup: {
     repository: text,
+    /** If present, the first of these that reaches the target is used instead. */
+    among: optional(list(namedRepository)),
     /** A label, or `latest`. */
     backup: text,
     /** As for `restore --at`. A time includes its zone. */
@@ -55,6 +61,8 @@ const preparedData = object({
   timelines: list(timelineFork),
   /** The backup that they were made from; null for data that were kept. */
   backup: textOrNull,
+  /** Present if it was chosen among several. */
+  repository: optional(text),
   /** The subscriptions that were disabled in them. */
   subscriptions: texts,
   upgrade: optional(upgradedData),

@@ -192,6 +192,9 @@ const backupSettings = object({
 });
 export type BackupSettings = TypeOf<typeof backupSettings>;
 
+const repositorySpec = object({ archive: archiveSettings, backup: optional(backupSettings) });
+export type RepositorySpec = TypeOf<typeof repositorySpec>;
+
 export const routerPorts = object({ rw: numberOrNull, ro: numberOrNull, split: numberOrNull });
 
 /** What one router allows a role, or the clients of a database. */
@@ -366,6 +369,8 @@ export const groupSpec = object({
   archive: nullable(archiveSettings),
   /** Absent if the manifest has no `backup`. That of a gtm also applies to its datanodes. */
   backup: optional(backupSettings),
+  /** Present if `backup` is a list. `archive` and `backup` are then those of the first entry. */
+  repositories: optional(list(repositorySpec)),
   /** Null, or absent in an older document: the group has no router. */
   router: optional(nullable(routerSettings)),
   pgbouncer: optional(pgBouncerSettings),

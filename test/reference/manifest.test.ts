@@ -45,7 +45,8 @@ const mappingsIn = (whole: Schema, path: Path): { path: Path; mapping: Schema }[
       ...(properties ? [{ path, mapping: schema }] : []),
       ...Object.entries(properties ?? {}).flatMap(([key, one]) => mappingsIn(one, [...path, key])),
       ...(typeof named === 'object' ? mappingsIn(named, [...path, 'NAME']) : []),
-      ...(items ? mappingsIn(items, [...path, '0']) : []),
+      // The entries of a list of repositories are the mapping that `backup` can also be itself.
+      ...(items && path.at(-1) !== 'backup' ? mappingsIn(items, [...path, '0']) : []),
     ];
   });
 

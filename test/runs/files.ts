@@ -10,6 +10,7 @@ export const QUICK = [
   'test/tours/quorum',
   'test/tours/sites',
   'test/tours/backups',
+  'test/tours/repositories',
   'test/tours/extensions',
   'test/tours/hosts',
   'test/tours/network-volume',

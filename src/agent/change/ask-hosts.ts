@@ -42,7 +42,8 @@ export function hostsToCheck(
         (kind === 'engine' ||
           kind === 'volume' ||
           ((setting ||
-            field === 'backup.key_file' ||
+            field === 'backup.to' ||
+            field?.startsWith('backup.key_file') ||
             (field === 'memory' && memory !== before.groups[name]?.memory)) &&
             of === name)),
     ),

@@ -18,29 +18,37 @@ import type { ScheduleOrders, ScheduleNews } from '../../jobs/backup/messages.ts
 import { startJob } from '../../jobs/start.ts';
 import type { Job } from '../../system/job.ts';
 import type { Announced, Announcement } from '../../common/announce.ts';
+import { archiversOf, hasSeveral, withOnly } from '../../model/repositories.ts';
 
 export interface Assignment {
+  /** Its group has only the repository that is concerned. */
   document: ClusterDocument;
   secrets: SecretsDocument;
   systemIdentifier: string;
   needsBackup: boolean;
   /** Whether the process only reads what the repository has. */
   watchesOnly: boolean;
+  /** Present if the group has several. */
+  repository?: string;
 }
 
 /** Null unless this host is to watch the group's backups. A standby site has none. */
 export function assignmentOf(
   host: string,
   known: { cluster: ClusterDocument; secrets: SecretsDocument; record: GroupRecord | undefined },
+  index = 0,
 ): Assignment | null {
   const { cluster: document, secrets, record } = known;
   // A restore needs pgorbit's roles in the backup.
   if (secrets.adoption !== undefined) return null;
   if (record?.systemIdentifier == null || record.standbySite === true || document.stopped)
     return null;
-  const { archive, group, systemIdentifier } = record;
-  const own = document.spec.groups[group];
-  if (archive?.host !== host || own === undefined) return null;
+  const { group, systemIdentifier } = record;
+  const archive = archiversOf(record)[index];
+  const whole = document.spec.groups[group];
+  if (archive?.host !== host || whole === undefined) return null;
+  const entry = whole.repositories?.find((one) => one.archive.to === archive.to);
+  const own = entry === undefined ? whole : withOnly(whole, entry);
   const needsBackup = archive.needsBackup === true;
   const watchesOnly = own.backup === undefined && !needsBackup;
   // The backups of a datanode are parts of those of its gtm.
@@ -51,7 +59,14 @@ export function assignmentOf(
   if (backup.to !== archive.to || (watchesOnly && isPart)) return null;
   const groups = { ...document.spec.groups, [group]: { ...own, backup } };
   const spec = { ...document.spec, engine: engineOf(document.spec, record), groups };
-  return { document: { ...document, spec }, secrets, systemIdentifier, needsBackup, watchesOnly };
+  return {
+    document: { ...document, spec },
+    secrets,
+    systemIdentifier,
+    needsBackup,
+    watchesOnly,
+    ...(hasSeveral(whole) && { repository: archive.to }),
+  };
 }
 
 /** If the manifest has only `archive`. The only backup is then the first one after a major upgrade. */
@@ -187,8 +202,13 @@ export class BackupRunner {
     const now = performance.now();
     if (status !== this.#seen.status) this.#seen = { status, at: now };
     this.#narrate();
-    const own = status?.groups.find(({ name }) => name === group);
-    if (status === null || own === undefined) return;
+    const whole = status?.groups.find(({ name }) => name === group);
+    if (status === null || whole === undefined) return;
+    const { to } = wanted.document.spec.groups[group]!.backup!;
+    const entry = whole.repositories?.find(({ archive }) => archive.to === to);
+    // The status may be of an earlier manifest.
+    if (entry === undefined && whole.archive !== null && whole.archive.to !== to) return;
+    const own = entry === undefined ? whole : withOnly(whole, entry);
     const held = [...this.#failures].flatMap(([task, { retryAt }]) => (retryAt > now ? task : []));
     // The archiver creates the repository, and its WAL has to continue the first backup.
     const isEarly = own.archive === null || ['unknown', 'starting'].includes(own.archive.state);
@@ -211,7 +231,7 @@ export class BackupRunner {
       home,
       clusterId,
       authorities: ca(),
-      status,
+      status: { ...status, groups: status.groups.map((one) => (one === whole ? own : one)) },
       group,
       held,
       failures: this.#failures.get('backup')?.count ?? 0,
@@ -308,7 +328,9 @@ export class BackupRunner {
   }
 
   #tell(event: EventDraft): void {
-    this.#options.tell({ group: this.#options.group, ...event });
+    const to = this.#wanted?.repository;
+    const message = to === undefined ? event.message : `repository ${to}: ${event.message}`;
+    this.#options.tell({ group: this.#options.group, ...event, message });
   }
 
   /** Ends the process, and forgets what it has said. */

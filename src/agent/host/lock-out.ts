@@ -18,6 +18,7 @@ import { agentDir } from '../../system/home.ts';
 import { type Lifecycle, sleep } from '../../system/lifecycle.ts';
 import type { Needs } from '../needs.ts';
 import type { Notifier } from '../notify/notifier.ts';
+import { repositoriesOf, asNamed } from '../../model/repositories.ts';
 
 const EVERY_MS = 500;
 /** While there is a cause for reading, the time from one start to the next doubles within these limits. */
@@ -72,11 +73,14 @@ class LockOutWatch {
     if (spec === undefined || Object.keys(spec.hosts).length < 2) return;
     if (view.secrets === null || view.lockOut !== null) return;
     if (this.#hasRead && !this.#isInDoubt()) return void (this.#pauseMs = PAUSE_MS.least);
-    const folders = Object.values(spec.groups).flatMap(({ name: group, archive }) => {
-      const systemIdentifier = view.groups.get(group)?.record.systemIdentifier;
-      if (archive === null || systemIdentifier == null) return [];
-      const keyFile = archive.packing?.keyFile ?? undefined;
-      return { to: archive.to, keyFile, group, systemIdentifier };
+    const folders = Object.values(spec.groups).flatMap((one) => {
+      const systemIdentifier = view.groups.get(one.name)?.record.systemIdentifier;
+      if (systemIdentifier == null) return [];
+      return repositoriesOf(one).map((entry) => ({
+        ...asNamed(entry),
+        group: one.name,
+        systemIdentifier,
+      }));
     });
     if (folders.length === 0 || now() < this.#readAt) return;
     this.#readAt = now() + this.#pauseMs;
@@ -98,10 +102,12 @@ class LockOutWatch {
     const groups = this.#agent.lastStatus()?.groups;
     return (
       groups === undefined ||
-      groups.some(
-        ({ archive, backups }) =>
-          archive !== null && (archive.state !== 'streaming' || (backups?.errors.length ?? 0) > 0),
-      )
+      groups
+        .flatMap(repositoriesOf)
+        .some(
+          ({ archive, backups }) =>
+            archive.state !== 'streaming' || (backups?.errors.length ?? 0) > 0,
+        )
     );
   }
 

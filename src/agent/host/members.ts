@@ -55,6 +55,7 @@ import { storageHostAt } from './storage-host.ts';
 import { routedRules, type RoutedRules } from '../../engine/routed-rules.ts';
 import type { Inspector } from '../../members/postgres/top/inspector.ts';
 import { keepMemberReserve } from './reserves.ts';
+import { archivedBySlot } from './upkeep.ts';
 
 /** How long a call waits for the runner of a member, because the agent may just have started. */
 const BEGIN_MS = 10_000;
@@ -132,8 +133,8 @@ export class HostMembers {
   #updating: Promise<void> = Promise.resolve();
   #stopped = false;
   #current = false;
-  /** How far each group's WAL is archived, as the leading agent last reported. */
-  readonly #archived = new Map<string, WalPosition>();
+  /** How far each group's WAL is archived, by slot, as the leading agent last reported. */
+  readonly #archived = new Map<string, Map<string, WalPosition>>();
   #agents: StatusDocument['agents'] = [];
   readonly #drills = new Set<string>();
   /** Aborts detachments and drills when the agent stops. */
@@ -277,12 +278,11 @@ export class HostMembers {
   /** Records how far each group's WAL is archived, and the agents' releases, from the leading agent's status. */
   noteStatus({ groups, agents }: StatusDocument): void {
     this.#agents = agents;
-    for (const { name, archive } of groups) {
-      if (archive?.timeline != null && archive.lsn !== null)
-        this.#archived.set(name, { timeline: archive.timeline, lsn: archive.lsn });
-      // After a major upgrade, the former position is that of another database system.
-      else this.#archived.delete(name);
-    }
+    for (const group of groups)
+      this.#archived.set(
+        group.name,
+        archivedBySlot(group, this.#options.view.groups.get(group.name)?.record),
+      );
   }
 
   /** Called once this agent has caught up with the cluster's state: the runners may now act. */
@@ -447,7 +447,7 @@ export class HostMembers {
       environment,
       orders,
       onReport: () => this.#reported(),
-      archived: () => this.#archived.get(record.group) ?? null,
+      archived: () => this.#archived.get(record.group) ?? new Map(),
       agents: () => this.#agents,
     };
     const charge = detached?.done

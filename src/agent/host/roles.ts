@@ -44,8 +44,8 @@ export interface RoleOptions {
   environment: Omit<MemberEnvironment, 'wake' | 'progressed'>;
   orders: Orders;
   onReport: () => void;
-  /** How far the group's WAL is archived; null if not known. */
-  archived: () => WalPosition | null;
+  /** How far the group's WAL is known to be archived, by slot. */
+  archived: () => ReadonlyMap<string, WalPosition>;
   /** The releases of the cluster's agents; empty if not known. */
   agents: () => readonly HostRelease[];
 }
@@ -72,7 +72,7 @@ const runPostgres: Run = ({ place, environment, orders, onReport, archived, agen
     runner,
     upkeep: async () => {
       await takeBackLibraries(runner.member);
-      await releaseArchived(runner, archived());
+      for (const [slot, position] of archived()) await releaseArchived(runner, position, slot);
       await views();
       await rehearse();
       await tidy();

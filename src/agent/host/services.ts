@@ -36,6 +36,7 @@ import { addressBook } from '../../system/addresses.ts';
 import type { Needs } from '../needs.ts';
 import type { HostOptions } from './options.ts';
 import { HostUndo } from './undo.ts';
+import { archiverId, archiversOf, parseArchiverId } from '../../model/repositories.ts';
 
 /** Runs the process of one group. `O` is the type of its orders (its configuration). */
 interface ServiceRunner<O> {
@@ -149,6 +150,11 @@ class HostServices<O, R extends ServiceRunner<O>> {
   }
 }
 
+const archiverIds = ({ groups }: ClusterView): string[] =>
+  [...groups].flatMap(([group, { record }]) =>
+    archiversOf(record).map((_, index) => archiverId(group, index)),
+  );
+
 export type Services = ReturnType<typeof servicesOf>;
 
 /** All services of this host. A new kind of process needs one more row. */
@@ -185,40 +191,48 @@ export const servicesOf = (
     view,
     log,
     dir: archivesDir(home, cluster, host),
-    orders: (group, { cluster: { id, spec }, secrets, record }) =>
-      archiverFile({
+    more: () => archiverIds(view),
+    orders: (name, { cluster: { id, spec }, secrets }) => {
+      const { group, index } = parseArchiverId(name);
+      return archiverFile({
         cluster,
         clusterId: id,
         host,
-        record,
+        index,
+        record: view.groups.get(group)?.record,
         spec: spec.groups[group],
         account: secrets.replication,
         ca: ca(),
-      }),
-    runner: (group, dir) =>
+      });
+    },
+    runner: (name, dir) =>
       new ArchiverRunner({
-        group,
+        ...parseArchiverId(name),
         host,
         dir,
         environment: async () => s3Environment(process.env, await homeS3Config(home)),
         stopped: () =>
           view.cluster?.document.stopped !== false ||
-          isSwitching(view.groups.get(group)?.record ?? {}),
+          isSwitching(view.groups.get(parseArchiverId(name).group)?.record ?? {}),
         tell,
-        log: log.child({ archiver: group }),
+        log: log.child({ archiver: name }),
       }),
   }),
   backups: new HostServices<Assignment, BackupRunner>({
     view,
     log,
     dir: archivesDir(home, cluster, host),
-    orders: (_, known) => assignmentOf(host, known),
-    runner: (group) =>
+    more: () => archiverIds(view),
+    orders: (name, known) => {
+      const { group, index } = parseArchiverId(name);
+      return assignmentOf(host, { ...known, record: view.groups.get(group)?.record }, index);
+    },
+    runner: (name) =>
       new BackupRunner({
         announce: (what) => agent.operations.announce(what),
         home,
         clusterId: agent.config.clusterId,
-        group,
+        group: parseArchiverId(name).group,
         ca,
         status,
         tell,
@@ -288,7 +302,7 @@ export const reportsOf = ({
 }: Services): { archives: ArchiveReport[]; routers: RouterReport[] } => ({
   archives: archivers.runners().flatMap((runner) => {
     const report = runner.report();
-    const own = report && backups.runner(report.group)?.report();
+    const own = report && backups.runner(archiverId(report.group, report.index))?.report();
     return report === null ? [] : { ...report, ...(own && { backups: own }) };
   }),
   routers: routers.runners().flatMap((runner) => runner.report() ?? []),

@@ -8,14 +8,16 @@ import { isLockConflict } from '../../engine/lock-waits.ts';
 import { SqlSession, type Sql } from '../../engine/sql.ts';
 import { dropUnfinished } from '../../engine/undo/unfinished.ts';
 import { toReport } from '../../system/errors.ts';
-import { ARCHIVE_SLOT } from '../../model/backups.ts';
+import { ARCHIVE_SLOT, archiveSlot } from '../../model/backups.ts';
 import type { LoggerRunner } from '../../members/logger/runner.ts';
 import type { MemberRunner } from '../../members/postgres/runner.ts';
-import type { Endpoint, WalPosition } from '../../model/record.ts';
+import type { Endpoint, WalPosition, GroupRecord } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { parseLsn } from '../../system/lsn.ts';
 import { installViews } from '../../members/postgres/views/install.ts';
 import { positionOfStandby } from '../../members/postgres/steps/replay.ts';
+import { archiverIndex, repositoriesOf } from '../../model/repositories.ts';
+import type { GroupStatus } from '../../model/api.ts';
 
 export type Upkeep = () => Promise<void>;
 
@@ -161,6 +163,21 @@ select pg_replication_slot_advance(slot_name, $2::pg_lsn) from pg_replication_sl
 where slot_name = $1 and not active and restart_lsn < $2::pg_lsn and wal_status is distinct from 'lost'
   and restart_lsn <= (case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end)`;
 
+/** It omits an archive without a position, as after a major upgrade. */
+export function archivedBySlot(
+  group: GroupStatus,
+  record: GroupRecord | undefined,
+): Map<string, WalPosition> {
+  const found = new Map<string, WalPosition>();
+  for (const { archive } of repositoriesOf(group)) {
+    const { to, timeline, lsn } = archive;
+    const index = archiverIndex(record, to);
+    if (index >= 0 && timeline !== null && lsn !== null)
+      found.set(archiveSlot(index), { timeline, lsn });
+  }
+  return found;
+}
+
 /**
  * Releases WAL that is archived. Every member that may become the primary has a slot that keeps the
  * WAL that is not archived yet, and this advances that slot. Nothing is released if the member and
@@ -170,10 +187,11 @@ where slot_name = $1 and not active and restart_lsn < $2::pg_lsn and wal_status 
 export async function releaseArchived(
   { member }: MemberRunner,
   archived: WalPosition | null,
+  slot: string = ARCHIVE_SLOT,
 ): Promise<void> {
   const { observation, orders } = member;
   if (archived === null || observation === null || observation.timeline !== archived.timeline)
     return;
-  if (!('slots' in orders.goal) || orders.goal.slots?.includes(ARCHIVE_SLOT) !== true) return;
-  await member.sql().query(ADVANCE, [ARCHIVE_SLOT, archived.lsn]);
+  if (!('slots' in orders.goal) || orders.goal.slots?.includes(slot) !== true) return;
+  await member.sql().query(ADVANCE, [slot, archived.lsn]);
 }

@@ -32,6 +32,7 @@ import { groupKey, type StateStore } from '../../consensus/store.ts';
 import { leaveCluster } from '../../decide/group/leave.ts';
 import { withoutLostMachines, type Machines } from '../../decide/group/lost-machines.ts';
 import type { ReportRequest } from '../../contract/reports.ts';
+import { archiversOf, MOST_REPOSITORIES } from '../../model/repositories.ts';
 
 /** The number of attempts to write an operation into a record that changes concurrently. */
 const TRIES = 5;
@@ -115,7 +116,7 @@ export class Decider {
   readonly #timers = new Map<string, Timers>();
   /** The last reports about the routers, by host. */
   readonly #routers = new Map<string, { reports: RouterReport[]; at: number }>();
-  /** The last report about each group's archiver, by the host that sent it. */
+  /** The last report about each group's archivers, by their index and the host that sent it. */
   readonly #archives = new Map<string, Map<string, { report: ArchiveReport; at: number }>>();
   /** By group, the last revision of the manifest for which a decision found nothing to change. */
   readonly #settled = new Map<string, number>();
@@ -220,7 +221,8 @@ export class Decider {
       const said =
         this.#archives.get(report.group) ??
         new Map<string, { report: ArchiveReport; at: number }>();
-      this.#archives.set(report.group, said.set(request.host, { report, at }));
+      const key = `${report.index ?? 0} ${request.host}`;
+      this.#archives.set(report.group, said.set(key, { report, at }));
     }
     if (news) this.#bell.ring();
     this.#options.onReports?.();
@@ -245,9 +247,9 @@ export class Decider {
   /**
    * The last report of the host that archives the group's WAL; null if it is missing or too old.
    */
-  archive(group: string): ArchiveReport | null {
-    const host = this.#options.view.groups.get(group)?.record.archive?.host ?? null;
-    const said = host === null ? undefined : this.#archives.get(group)?.get(host);
+  archive(group: string, index = 0): ArchiveReport | null {
+    const host = archiversOf(this.#options.view.groups.get(group)?.record)[index]?.host ?? null;
+    const said = host === null ? undefined : this.#archives.get(group)?.get(`${index} ${host}`);
     return said !== undefined && this.#options.clock.now() - said.at <= FRESH_MS
       ? said.report
       : null;
@@ -466,6 +468,9 @@ export class Decider {
       addresses,
       usage: this.#options.usage(group.name),
       archive: this.archive(group.name),
+      otherArchives: Array.from({ length: MOST_REPOSITORIES - 1 }, (_, i) =>
+        this.archive(group.name, i + 1),
+      ),
       site: this.#options.site(group.name),
       ...this.#stopping(spec, group),
     };

@@ -57,7 +57,7 @@ export async function currentStatus(
         : siteStatus({ site, heard: keeper.heard, records, seen, now: hearing.now }),
     adoption: keeper.source.status(),
     seen,
-    archive: (group) => decider.archive(group),
+    archive: (group, index) => decider.archive(group, index),
     router: (group, host) => decider.router(group, host),
     agents: agent.agents(),
     heard: new Map([...decider.agents].filter(([host]) => isHeard(hearing, host))),

@@ -24,7 +24,7 @@ export interface StatusInput {
   site: SiteStatus | null;
   seen: (group: string) => Readonly<Record<string, Seen>>;
   /** The last report about the group's archiver; null if it is missing or too old. */
-  archive?: (group: string) => ArchiveReport | null;
+  archive?: (group: string, index: number) => ArchiveReport | null;
   /** The last report about the group's router on a host; null if it is missing or too old. */
   router?: (group: string, host: string) => RouterReport | null;
   adoption?: AdoptionStatus | undefined;

@@ -5,13 +5,14 @@
 import type {
   AgentStatus,
   ArchiveStatus,
+  RepositoryStatus,
   GroupStatus,
   Endpoints,
   MemberStatus,
   RouterStatus,
   StatusDocument,
 } from '../../model/api.ts';
-import { restorability } from '../../model/restorable.ts';
+import { bestRestorability, restorability } from '../../model/restorable.ts';
 import { progressOf } from '../../members/archiver/archiving.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import { FRESH_MS, isBlank } from '../../decide/group/context.ts';
@@ -47,6 +48,7 @@ import { unreachedIn } from '../../members/postgres/reach.ts';
 import { wrongClock } from '../../decide/health/clocks.ts';
 import { lockReasons } from '../../decide/health/locks.ts';
 import { slotsOf, waitingConsumers } from '../../decide/health/slots.ts';
+import { archiverIndex, archiversOf, repositoriesOf } from '../../model/repositories.ts';
 
 export function statusOf(input: StatusInput): StatusDocument {
   const groups = Object.values(input.document?.spec.groups ?? {}).map((spec) =>
@@ -132,11 +134,11 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     if (member.state === 'unknown' && !input.agents.some(({ host }) => host === member.host))
       member.step = `waiting for host ${member.host} to join`;
   }
-  const archiver = input.archive?.(spec.name) ?? null;
-  const archive = archiveStatus(spec, record, archiver, primary);
-  // After a major upgrade, a report of an earlier epoch is about the former database system.
-  const isAssigned = archiver?.epoch === record?.archive?.epoch;
-  const backups = isAssigned && archive !== null ? archiver?.backups : undefined;
+  const repositories = repositoriesOf(spec).map(({ archive }) =>
+    repositoryStatus(archive.to, record, (index) => input.archive?.(spec.name, index), primary),
+  );
+  const { archive = null, backups } = repositories[0] ?? {};
+  const several = repositories.length > 1 && { repositories };
   // A router needs pgorbit's roles and views, which the copy of a foreign server lacks.
   const { routers = [], pgbouncers = [] } =
     (input.adoption?.phase ?? 'promoting') === 'promoting' ? routersOf(input, spec, record) : {};
@@ -146,6 +148,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     routers: [...routers, ...pgbouncers],
     archive,
     backups,
+    ...several,
     record,
     members,
     reportOf: (name) => (record?.members[name] === undefined ? null : reportOf(name)),
@@ -184,7 +187,8 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     ...(spec.sharding && { sharding: { datanodes: spec.sharding.datanodes } }),
     archive,
     ...(backups && { backups }),
-    restorable: restorability([archive], backups).restorable,
+    restorable: bestRestorability(repositories).restorable,
+    ...several,
     ...(slots.length > 0 && { slots }),
     ...(primary?.activity?.oldestXmin && { oldestXmin: primary.activity.oldestXmin }),
     routers,
@@ -276,18 +280,20 @@ function memberStatus(
   };
 }
 
-function archiveStatus(
-  { archive }: GroupSpec,
+function repositoryStatus(
+  to: string,
   record: GroupRecord | null,
-  report: ArchiveReport | null,
+  reportOf: (index: number) => ArchiveReport | null | undefined,
   primary: MemberReport | null,
-): ArchiveStatus | null {
-  if (!archive) return null;
-  const assigned = record?.archive?.to === archive.to ? record.archive : null;
-  const own = report !== null && report.epoch === assigned?.epoch ? report : null;
+): RepositoryStatus {
+  const index = archiverIndex(record, to);
+  const assigned = archiversOf(record)[index];
+  const report = assigned && reportOf(index);
+  // After a major upgrade, a report of an earlier epoch is about the former database system.
+  const own = report != null && report.epoch === assigned?.epoch ? report : null;
   const lag = lagBytes(primary?.lsn ?? null, own?.lsn ?? null);
-  return {
-    to: archive.to,
+  const archive: ArchiveStatus = {
+    to,
     host: assigned?.host ?? null,
     pid: own?.pid ?? null,
     state: own?.state ?? 'unknown',
@@ -296,6 +302,9 @@ function archiveStatus(
     lagMs: lag === 0 ? 0 : (own?.behindMs ?? null),
     error: own?.error ?? null,
   };
+  const backups = own?.backups;
+  const { restorable } = restorability([archive], backups);
+  return { archive, ...(backups && { backups }), restorable };
 }
 
 /** A host that has not joined has no router yet. It is listed only if no other host has one. */

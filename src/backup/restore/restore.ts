@@ -68,13 +68,14 @@ export async function checkRestorable(
   system: SystemFolder,
   info: BackupInfo,
   target: Target,
-  options: Omit<VerifyOptions, 'moment'>,
+  { outlineOnly = false, ...options }: Omit<VerifyOptions, 'moment'> & { outlineOnly?: boolean },
 ): Promise<Verdict> {
   await refuseFuture(system, target);
   const inFolder = system.store.local('.') !== null && info.bundled === undefined;
-  const verdict = inFolder
-    ? await verifyStored(system, info.label, { ...options, moment: momentOf(target) })
-    : await outlineStored(system, info.label, undefined, momentOf(target));
+  const verdict =
+    inFolder && !outlineOnly
+      ? await verifyStored(system, info.label, { ...options, moment: momentOf(target) })
+      : await outlineStored(system, info.label, undefined, momentOf(target));
   const damage = verdict.problems.find((problem) => problem.kind === 'backup');
   if (damage !== undefined) throw damaged(info, damage.message);
   if (verdict.chain === null)

@@ -32,12 +32,16 @@ export async function settleCopy(
 
 /**
  * Drops the slots of the former data, whose consumers have received what is now abandoned. The
- * archive's slot keeps the beginning of the new timeline until the archiver has it.
+ * slot of each archiver keeps the beginning of the new timeline until it is archived.
  */
-export async function resetSlots(sql: SqlSession): Promise<void> {
+export async function resetSlots(
+  sql: SqlSession,
+  archiveSlots: readonly string[] = [],
+): Promise<void> {
   try {
     await sql.query('select pg_drop_replication_slot(slot_name) from pg_replication_slots');
-    await sql.query('select pg_create_physical_replication_slot($1, true)', [ARCHIVE_SLOT]);
+    for (const slot of new Set([ARCHIVE_SLOT, ...archiveSlots]))
+      await sql.query('select pg_create_physical_replication_slot($1, true)', [slot]);
   } finally {
     await sql.close();
   }

@@ -80,9 +80,11 @@ async function takeOver(context: Context, wanted: string, options: Options): Pro
     name,
     confirm: confirmer(context, options),
   });
-  const { origin, takenOver, status } = rescued;
+  const { origin, takenOver, notLockedOut, status } = rescued;
   await print(context, rescued, [
     takenOver.length > 0 && `Taken over from ${origin}: ${takenOver.join(', ')}.`,
+    notLockedOut !== undefined &&
+      `${origin} is not locked out of ${notLockedOut.join(', ')}, which could not be reached.`,
     status?.groups[0]?.archive != null &&
       `Its backups begin anew: \`pgorbit backup ls\` shows whether it has one, and \`pgorbit backup\` takes one. Those of ${origin} stay until you remove them: \`pgorbit backup ls --repo REPOSITORY --cluster ${origin}\`.`,
     'It has one copy of the data, and commits asynchronously: go on with `pgorbit host add` and `pgorbit add replica`, and then `commit: quorum` in its manifest.',
@@ -100,7 +102,8 @@ async function print(
     forgotten,
     leftBehind,
     takenOver = [],
-  }: Detached & { takenOver?: string[] },
+    notLockedOut,
+  }: Detached & { takenOver?: string[]; notLockedOut?: string[] },
   notes: (string | false)[],
 ): Promise<void> {
   const shown = await primaryUri(context, cluster, status);
@@ -116,6 +119,7 @@ async function print(
     recoveryPoint: point,
     forgotten,
     takenOver,
+    ...(notLockedOut && { notLockedOut }),
     leftBehind,
     status,
   });

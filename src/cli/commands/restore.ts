@@ -183,7 +183,7 @@ async function asManifest(
   const started = performance.now();
   const manifest = parseManifest(await readManifestFile(context, file));
   const { at: to, timeline, before, takeOver = false } = options;
-  const { status, chosen } = await restoreManifest(context, options, {
+  const { status, chosen, notTakenOver } = await restoreManifest(context, options, {
     manifest,
     takeOver,
     startsWorkers: options.startWorkers === true,
@@ -209,6 +209,7 @@ async function asManifest(
     backups: chosen.flatMap((one) => one.parts.map((part) => part.info)),
     target,
     takeOver,
+    ...(notTakenOver.length > 0 && { notTakenOver }),
     status,
     uri: uris[0]?.rw ?? null,
     uris,
@@ -242,11 +243,12 @@ async function inPlace(context: Context, backup: string, options: Options): Prom
   );
   const what = target === null ? 'before its last restore' : `at ${describeTarget(target)}`;
   context.out.text(
-    `Cluster ${status.cluster} runs with what it had ${what}.\n${kept.length === 0 ? '' : `\nIts former data are kept:\n\n${kept.join('')}\n\`pgorbit restore --undo\` puts the last ones back, and \`pgorbit restore --discard\` deletes them all.\n`}`,
+    `Cluster ${status.cluster} runs with what it had ${what}${prepared?.repository === undefined ? '' : `, from ${prepared.repository}`}.\n${kept.length === 0 ? '' : `\nIts former data are kept:\n\n${kept.join('')}\n\`pgorbit restore --undo\` puts the last ones back, and \`pgorbit restore --discard\` deletes them all.\n`}`,
   );
   context.out.document({
     cluster: status.cluster,
     group: group.name,
+    ...(prepared?.repository !== undefined && { repository: prepared.repository }),
     backup: prepared?.backup ?? null,
     target,
     timeline: group.members.find(({ role }) => role === 'primary')?.timeline ?? null,

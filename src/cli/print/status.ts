@@ -25,6 +25,7 @@ import { sentenceOf } from '../../model/operation.ts';
 import { describeHolder } from '../../model/xmin.ts';
 import { runbooksFor } from '../../decide/health/runbooks.ts';
 import { lockWaitsOf } from '../../decide/health/locks.ts';
+import { repositoriesOf, hasSeveral } from '../../model/repositories.ts';
 
 export function renderStatus(status: StatusDocument, style: Style): string {
   const releases = releasesOf(status).join(' and ');
@@ -234,8 +235,10 @@ function renderGroup(group: GroupStatus, style: Style, status: StatusDocument): 
   }
   lines.push(...zoneLines('Zones', group.zones, style).map((line) => `${line}\n`));
   lines.push(renderSlots(group.slots ?? [], style), xminLine(group));
-  if (group.archive !== null) lines.push(...archiveLines(group.archive, style));
-  if (group.backups !== undefined) lines.push(renderSchedule(group, group.backups, style));
+  for (const { archive, backups } of repositoriesOf(group)) {
+    lines.push(...archiveLines(archive, hasSeveral(group), style));
+    if (backups !== undefined) lines.push(renderSchedule({ ...group, archive }, backups, style));
+  }
   return lines.join('');
 }
 
@@ -249,7 +252,7 @@ function xminLine({ oldestXmin: holder }: GroupStatus): string {
   return `  Oldest xmin: ${describeHolder(holder)}${isUnused ? ', which is not in use,' : ''} holds back vacuum, at the age of ${holder.age}\n`;
 }
 
-function archiveLines(archive: ArchiveStatus, style: Style): string[] {
+function archiveLines(archive: ArchiveStatus, isOneOfSeveral: boolean, style: Style): string[] {
   const { to, host, state, source, segment, lsn, error, gap } = archive;
   if (host !== null && state === 'unknown')
     return [`  WAL archive: ${host} is to archive to ${to}, ${style.yellow(state)}\n`];
@@ -271,7 +274,7 @@ function archiveLines(archive: ArchiveStatus, style: Style): string[] {
     ...(gap === null
       ? []
       : [
-          `  ${style.red('!')} archive: WAL from ${gap.from} to ${gap.to} is permanently missing; take a new backup (\`pgorbit backup\`)\n`,
+          `  ${style.red('!')} archive: WAL from ${gap.from} to ${gap.to} is permanently missing; take a new backup (\`pgorbit backup${isOneOfSeveral ? ` --repo ${to}` : ''}\`)\n`,
         ]),
   ];
 }

@@ -37,6 +37,7 @@ import { changedProxies } from '../../decide/cluster/routers.ts';
 import { requirePgBouncer } from '../../engine/pgbouncer.ts';
 import { readOwnCertificate } from '../identity/own-certificate.ts';
 import { readWebhook } from '../notify/webhook.ts';
+import { repositoriesOf } from '../../model/repositories.ts';
 
 export interface CheckInput {
   home: string;
@@ -256,15 +257,19 @@ async function checkVolume(
  * of an earlier one must not prevent a repair.
  */
 async function checkKeys({ before, after, hosts }: CheckInput, notes: string[]): Promise<void> {
-  for (const { name, archive, members } of Object.values(after.groups)) {
-    const file = archive?.packing?.keyFile;
-    const users = archive?.hosts ?? Object.values(members).map(({ host }) => host);
+  const all = Object.values(after.groups).flatMap((group) =>
+    repositoriesOf(group).map(({ archive }) => ({ ...group, archive })),
+  );
+  for (const { name, archive, members } of all) {
+    const file = archive.packing?.keyFile;
+    const users = archive.hosts ?? Object.values(members).map(({ host }) => host);
     const host = users.find((one) => hosts.includes(one));
     if (!file || host === undefined) continue;
     await readKey(file)
       .then(requireUnexposed)
       .catch((error: unknown) => {
-        if (file !== before?.groups[name]?.archive?.packing?.keyFile) throw error;
+        const earlier = repositoriesOf(before?.groups[name]);
+        if (!earlier.some((one) => one.archive.packing?.keyFile === file)) throw error;
         const { code, message, hint } = toReport(error);
         notes.push(
           code === 'unsafe'

@@ -8,6 +8,7 @@ import { fetchLogins, type Logins } from '../../common/client/access.ts';
 import { type Cluster, withNamedCluster } from '../../common/client/cluster.ts';
 import type { Control } from '../../common/control.ts';
 import { groupOf } from '../../jobs/backup/take.ts';
+import { repositoriesOf } from '../../model/repositories.ts';
 
 export interface ArchiveRequest {
   store: Store;
@@ -28,7 +29,7 @@ export async function archiveOf(
 ): Promise<void> {
   const first = await groupOf(cluster, request.group);
   const { where } = request.store;
-  if (first.archive?.to === where)
+  if (repositoriesOf(first).some(({ archive }) => archive.to === where))
     throw new PgorbitError('locked', `cluster ${cluster.name} archives to ${where} by itself`, {
       hint: 'nothing has to be done: `pgorbit status` shows how far it is. Name another repository for a second archive',
     });

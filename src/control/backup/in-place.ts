@@ -58,11 +58,18 @@ export function restoreInPlace(
     let action: RestoreAction = { do: 'undo' };
     if (wanted !== null) {
       const known = async (): Promise<ClusterSpec> => spec;
-      const request = { named: options.repo, group: name, spec: known, known };
+      const request = { named: options.repo, group: name, spec: known, known, chooses: true };
       const place = await placeOf(control, request);
-      const keyFile = options.keyFile ?? place.keyFile ?? control.env['PGORBIT_BACKUP_KEY_FILE'];
+      const { among } = place;
+      // The agent that chooses among them can't warn of one that it leaves out.
+      for (const { archive } of (among && groupAmong(before.groups, name).repositories) ?? [])
+        if (archive.error !== null)
+          control.progress.warn(`${archive.to} may be left out: ${archive.error.message}`);
+      const keyFile = among
+        ? options.keyFile
+        : (options.keyFile ?? place.keyFile ?? control.env['PGORBIT_BACKUP_KEY_FILE']);
       const source = sourceOf(control, place.where, { ...options, keyFile }, wanted);
-      action = { do: 'begin', source };
+      action = { do: 'begin', source: { ...source, ...(among && { among }) } };
     }
     await confirm([
       ...consequencesOf(cluster.name, name, wanted?.target ?? null),

@@ -13,6 +13,8 @@ import { archiveAt, archivedTo } from '../../jobs/repository.ts';
 import { primaryIn, restoreInto } from './restore.ts';
 import { makeWay } from './restoring.ts';
 import type { StoredBackup, StoredOptions } from '../../jobs/stored.ts';
+import { choiceOf } from '../../model/repositories.ts';
+import { findTwins } from './twins.ts';
 
 export interface ManifestRestore extends Wanted {
   manifest: Manifest;
@@ -26,7 +28,7 @@ export async function restoreManifest(
   control: Control,
   options: Omit<StoredOptions, 'group'>,
   request: ManifestRestore,
-): Promise<Outcome & { chosen: Chosen[] }> {
+): Promise<Outcome & { chosen: Chosen[]; notTakenOver: string[] }> {
   const { spec } = request.manifest;
   await refuseUnfit(control, spec);
   await makeWay(control, spec.cluster);
@@ -60,12 +62,14 @@ export async function restoreManifest(
     info.cluster === spec.cluster &&
     (spec.groups[info.group]!.archive === null ||
       archiveAt(spec, system.store.where, control.cwd) !== undefined);
+  const twins = await findTwins(control, options, spec, request.takeOver ? chosen : []);
   const outcome = await restoreInto(control, manifest, chosen, {
     replacesSource: request.takeOver,
     startsWorkers: request.takeOver || request.startsWorkers,
     continues: (part) => request.takeOver && continues(part),
+    twins,
   });
-  return { ...outcome, chosen };
+  return { ...outcome, chosen, notTakenOver: twins.leftOut };
 }
 
 async function refuseUnfit({ env }: Control, spec: ClusterSpec): Promise<void> {
@@ -103,14 +107,20 @@ async function chooseFor(
   control: Control,
   options: Omit<StoredOptions, 'group'>,
   { manifest: { spec }, ...wanted }: ManifestRestore,
-  { name, sharding }: GroupSpec,
+  group: GroupSpec,
 ): Promise<Chosen> {
+  const { name, sharding } = group;
+  const choice = (options.repo ?? control.env['PGORBIT_BACKUPS']) ? {} : choiceOf(group);
   const repo = options.repo ?? (control.env['PGORBIT_BACKUPS'] || archivedTo(spec, name).where);
   const keyFile =
     options.keyFile ?? archiveAt(spec, repo, control.cwd, name)?.packing?.keyFile ?? undefined;
   const chosen = await chooseRestore(
     { ...control, wantedCluster: control.wantedCluster ?? spec.cluster },
-    { ...options, repo, keyFile, ...(sharding === undefined && { group: name }) },
+    {
+      ...options,
+      ...(choice.among ? choice : { repo, keyFile }),
+      ...(sharding === undefined && { group: name }),
+    },
     wanted,
   );
   const [has, needs] = [

@@ -36,7 +36,7 @@ import {
 } from './restoring.ts';
 import type { StoredBackup } from '../../jobs/stored.ts';
 import { awaitTransactions } from '../shards/restore.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { PgorbitError, hasCode } from '../../system/errors.ts';
 import type { Marker } from '../../contract/member-files.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 import type { TimelineHistory } from '../../wal/history.ts';
@@ -45,6 +45,10 @@ import { COPY_TIMEOUT_MS } from '../observe/follow.ts';
 import { dropOtherDatabases, type Omission, planOmission } from '../../backup/restore/partial.ts';
 import { holdingSetting } from '../../engine/extensions.ts';
 import { settleWorkers } from './workers.ts';
+import type { Twins } from './twins.ts';
+import type { SystemFolder } from '../../backup/repository.ts';
+import { repositoriesOf } from '../../model/repositories.ts';
+import { archiveSlot } from '../../model/backups.ts';
 
 export interface RestoreRequest extends Chosen {
   cluster: string;
@@ -97,6 +101,7 @@ interface Succession extends Pick<RestoreRequest, 'startsWorkers' | 'databases'>
   replacesSource: boolean;
   /** Whether it becomes the owner of this backup's folder in the repository. */
   continues: (part: StoredBackup) => boolean;
+  twins?: Twins;
 }
 
 export const primaryIn = ({ members }: GroupSpec): MemberSpec =>
@@ -110,14 +115,19 @@ export async function restoreInto(
   control: Control,
   given: Manifest,
   chosen: readonly Chosen[],
-  { replacesSource, continues, startsWorkers, databases }: Succession,
+  { replacesSource, continues, twins, startsWorkers, databases }: Succession,
 ): Promise<Outcome> {
   const { home, progress, signal } = control;
   const { cluster } = given.spec;
   const parts = chosen.flatMap((one) => one.parts.map((part) => ({ ...part, target: one.target })));
   const { info } = parts[0]!;
   const waiting: Waiting = { signal, onWait: (why) => progress.detail(why) };
-  for (const { system } of parts.filter(continues)) {
+  const twinsOf = ({ info: { group } }: StoredBackup): SystemFolder[] =>
+    twins?.folders.get(group) ?? [];
+  for (const system of [
+    ...parts.filter(continues).map((part) => part.system),
+    ...parts.flatMap(twinsOf),
+  ]) {
     progress.step(`wait until the source has left ${system.path()}`);
     await awaitSourceGone(system, waiting);
   }
@@ -154,6 +164,7 @@ export async function restoreInto(
         await makeData(control, part, {
           spec,
           verdict: verdicts[i]!,
+          twins: twinsOf(part),
           secrets,
           clusterId,
           replacesSource,
@@ -162,13 +173,21 @@ export async function restoreInto(
         }),
       );
     for (const [i, part] of parts.entries()) {
-      if (!continues(part)) continue;
-      progress.step(`take over ${part.system.path()}`);
-      await takePlaceOfSource(
-        part.system,
-        { clusterId, history: async () => histories[i]! },
-        waiting,
-      );
+      const takeOver = (system: SystemFolder): Promise<void> => {
+        progress.step(`take over ${system.path()}`);
+        return takePlaceOfSource(
+          system,
+          { clusterId, history: async () => histories[i]! },
+          waiting,
+        );
+      };
+      if (continues(part)) await takeOver(part.system);
+      for (const twin of twinsOf(part))
+        await takeOver(twin).catch((error: unknown) => {
+          // `unsafe` means that the source is at work there.
+          if (signal.aborted || hasCode(error, 'unsafe')) throw error;
+          twins!.leaveOut(twin.store.where, error);
+        });
     }
   };
   try {
@@ -207,6 +226,7 @@ export async function restoreInto(
 interface Making {
   spec: ClusterSpec;
   verdict: Verdict;
+  twins: SystemFolder[];
   secrets: SecretsDocument;
   clusterId: string;
   replacesSource: boolean;
@@ -221,7 +241,7 @@ interface Making {
 async function makeData(
   control: Control,
   request: StoredBackup & { target: Target },
-  { spec, verdict, secrets, clusterId, replacesSource, databases, omission }: Making,
+  { spec, verdict, twins, secrets, clusterId, replacesSource, databases, omission }: Making,
 ): Promise<TimelineHistory> {
   const { system, info, target } = request;
   const { home, progress } = control;
@@ -253,9 +273,13 @@ async function makeData(
     spec.volumes[volumeOf(group, member) ?? ''] ?? {};
   await (await openVolume(path, driver, account)).createMember(place.dir, marker);
   // If the copy takes over the repository, its timeline must be the highest there.
-  const { histories } = await readTimelines(system, (await readDescriptions(system)).infos).catch(
-    ifDamaged({ histories: [] }),
-  );
+  const histories: TimelineHistory[] = [];
+  for (const one of [system, ...twins]) {
+    const { infos } = await readDescriptions(one);
+    histories.push(
+      ...(await readTimelines(one, infos).catch(ifDamaged({ histories: [] }))).histories,
+    );
+  }
   const { history } = await restoreShowing(progress, {
     // A copy must not write into its source's archive, and ALTER SYSTEM must not start its workers.
     dropsSetting: (name) =>
@@ -274,7 +298,8 @@ async function makeData(
     superuser: secrets.agent.user,
     signal: control.signal,
     settle: async (connect) => {
-      if (group.archive !== null) await resetSlots(connect('postgres'));
+      const slots = repositoriesOf(group).map((_, index) => archiveSlot(index));
+      if (slots.length > 0) await resetSlots(connect('postgres'), slots);
       if (databases !== undefined) await dropOtherDatabases(connect, databases, info.cluster);
       const disabled = await settleCopy(connect, secrets);
       if (disabled.length > 0)

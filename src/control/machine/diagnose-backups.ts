@@ -12,6 +12,7 @@ import { isS3 } from '../../backup/s3/settings.ts';
 import { formatBytes } from '../../common/units.ts';
 import { isLow } from '../../members/disk-problems.ts';
 import { statfs } from '../../system/paths/fs.ts';
+import { repositoriesOf } from '../../model/repositories.ts';
 
 /** Warns about a repository's disk by the rule of the problem `disk-low`. Pure. */
 export function spaceWarning(
@@ -43,8 +44,8 @@ export async function checkRepositories(control: Control): Promise<Omit<Finding,
     const spec = await specInForce(control, name).catch(
       async () => (await readApplied(control.home, name))?.spec,
     );
-    for (const { archive } of Object.values(spec?.groups ?? {}))
-      if (archive !== null) archives.set(archive.to, archive);
+    for (const { archive } of Object.values(spec?.groups ?? {}).flatMap(repositoriesOf))
+      archives.set(archive.to, archive);
   }
   // The agents do not get the key from the environment either.
   const plain = { ...control, env: { ...control.env, PGORBIT_BACKUP_KEY_FILE: undefined } };

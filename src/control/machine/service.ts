@@ -29,6 +29,7 @@ import { run } from '../../system/programs.ts';
 import { renderUnit, type UnitFacts } from './systemd-unit.ts';
 import { unitPath } from './unit-path.ts';
 import { withGivenPath } from '../../system/paths/search-path.ts';
+import { repositoriesOf } from '../../model/repositories.ts';
 
 export interface Unit {
   name: string;
@@ -151,9 +152,9 @@ function foldersOf(
       const path = volume?.path ?? member.path;
       if (path !== null && volume?.host === undefined) needs.add(path);
     }
-    const { archive } = group;
-    if (archive?.to.startsWith('/') && (archive.hosts?.includes(host) ?? members.length > 0))
-      wants.add(archive.to);
+    for (const { archive } of repositoriesOf(group))
+      if (archive.to.startsWith('/') && (archive.hosts?.includes(host) ?? members.length > 0))
+        wants.add(archive.to);
   }
   for (const volume of Object.values(spec?.volumes ?? {}))
     if (volume.host === host) needs.add(volume.path);

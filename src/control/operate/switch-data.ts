@@ -8,6 +8,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import type { Cluster } from '../../common/client/cluster.ts';
 import type { Control, Deadline } from '../../common/control.ts';
 import { Follower, seenIn } from '../observe/follow.ts';
+import { repositoriesOf } from '../../model/repositories.ts';
 
 /** How long an interrupted command tries to cancel the preparation. */
 const CANCEL_MS = 5_000;
@@ -70,16 +71,21 @@ function unlessAgain(error: unknown): void {
 }
 
 /** What the group lacks, apart from members that are absent, fail, or are stopped on request. */
-export function awaitedAfterSwitch({ state, reason, members, archive }: GroupStatus): string[] {
+export function awaitedAfterSwitch(group: GroupStatus): string[] {
+  const { state, reason, members } = group;
   if (state === 'down') return [reason];
   const copied = members
     .filter((one) => !['running', 'streaming', 'unknown'].includes(one.state))
     .filter(({ stoppedSince, state: own }) => stoppedSince === undefined && own !== 'failed')
     .map(({ name, state: own, step }) => `${name}: ${step ?? own}`);
   const { timeline } = members.find(({ role }) => role === 'primary') ?? {};
-  const isArchived = archive?.timeline === timeline && archive?.lsn != null;
-  const hasFailed = archive?.error != null && archive.error.code !== 'host-unreachable';
-  return archive === null || isArchived || hasFailed
+  const archives = repositoriesOf(group).map(({ archive }) => archive);
+  const lacking = archives.filter((one) => one.timeline !== timeline || one.lsn === null);
+  // An archiver that reaches no member may only be early, unless another one has reached them.
+  const mayBeEarly = lacking.length === archives.length;
+  return lacking.every(
+    ({ error }) => error !== null && !(mayBeEarly && error.code === 'host-unreachable'),
+  )
     ? copied
     : [...copied, `timeline ${timeline} is not archived yet`];
 }

@@ -5,6 +5,7 @@ import type { ClusterDocument } from '../../model/api.ts';
 import { declares } from '../../model/declared.ts';
 import { isObject } from '../../model/schema.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec, PgBouncerSettings } from '../../model/spec.ts';
+import { repositoriesOf } from '../../model/repositories.ts';
 
 type Keys = Record<string, unknown>;
 
@@ -24,7 +25,7 @@ const AS_WRITTEN = new Set([
 /** Ports and paths come from the spec, because a manifest may leave them open or relative. */
 export function inheritedKeys(
   { manifest, spec }: Pick<ClusterDocument, 'manifest' | 'spec'>,
-  { name, router, pgbouncer, archive, backup, roles }: GroupSpec,
+  { name, router, pgbouncer, archive, backup, repositories, roles }: GroupSpec,
   member: MemberSpec,
   agentPort: number,
 ): Inherited {
@@ -68,14 +69,27 @@ export function inheritedKeys(
           ...filesOf(pgbouncer),
         },
       }),
-      ...(archive && { archive: { to: archive.to, flush: written('archive')['flush'] } }),
-      ...(backup && {
-        backup: {
-          ...written('backup'),
-          to: backup.to,
-          key_file: archive?.packing?.keyFile ?? undefined,
-        },
+      ...(repositories && {
+        backup: repositories.map(({ archive: { to, packing } }, i) => {
+          const flush = written('backup', String(i), 'archive')['flush'];
+          return {
+            ...written('backup', String(i)),
+            to,
+            key_file: packing?.keyFile ?? undefined,
+            archive: flush === undefined ? undefined : { flush },
+          };
+        }),
       }),
+      ...(!repositories &&
+        archive && { archive: { to: archive.to, flush: written('archive')['flush'] } }),
+      ...(!repositories &&
+        backup && {
+          backup: {
+            ...written('backup'),
+            to: backup.to,
+            key_file: archive?.packing?.keyFile ?? undefined,
+          },
+        }),
       ...(roles && {
         roles: Object.fromEntries(
           roles.map((role) => [
@@ -104,6 +118,10 @@ export const inheritance = (spec: ClusterSpec, group: GroupSpec): string[] => [
   ...(spec.monitoring === true ? ['the health checks and metrics'] : []),
   ...(spec.notify ? ['the notifications'] : []),
   ...(group.archive
-    ? [`${group.backup ? 'the backups' : 'the archiving'} to ${group.archive.to}`]
+    ? [
+        `${group.backup ? 'the backups' : 'the archiving'} to ${repositoriesOf(group)
+          .map(({ archive }) => archive.to)
+          .join(' and ')}`,
+      ]
     : []),
 ];

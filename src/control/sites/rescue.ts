@@ -22,7 +22,7 @@ import { keepNotice } from '../../common/process/dismissal.ts';
 import type { Rescue } from '../../contract/home.ts';
 import { refuseDoubtfulZone } from '../../decide/cluster/compare.ts';
 import { copiesOf } from '../../decide/cluster/no-majority.ts';
-import { repositoryOf } from '../../jobs/repository.ts';
+import { readEach } from '../../jobs/several.ts';
 import { requireName } from '../../manifest/names.ts';
 import { NEWEST_BY_DEFAULT } from '../../model/versions.ts';
 import { removeDurable, syncFolder } from '../../system/durable.ts';
@@ -37,6 +37,7 @@ import { checkDetachment, type Detached, detachData, firstManifest } from './det
 import { type Detachable, findDetachable } from './detachable.ts';
 import { readRescue, refuseHalfRescued, rescueFile } from './rescue-file.ts';
 import { refuseAnsweringHosts, refuseArchivingHosts } from './signs-of-life.ts';
+import { asNamed, repositoriesOf } from '../../model/repositories.ts';
 
 export interface RescueOptions {
   /** The name of the new cluster. */
@@ -45,7 +46,7 @@ export interface RescueOptions {
   confirm: (consequences: string[]) => Promise<void>;
 }
 
-export type Rescued = Detached & Pick<Rescue, 'origin' | 'takenOver'>;
+export type Rescued = Detached & Pick<Rescue, 'origin' | 'takenOver' | 'notLockedOut'>;
 
 /** @throws `unsafe` if the old cluster shows a sign of life; the errors of detachMember() */
 export async function rescueMember(
@@ -85,6 +86,7 @@ export async function rescueMember(
     leftBehind: [],
     origin,
     takenOver,
+    ...(rescue.notLockedOut && { notLockedOut: rescue.notLockedOut }),
   };
 }
 
@@ -113,7 +115,7 @@ async function begin(
 
   progress.step(`check that the other hosts of ${spec.cluster} are lost`);
   const turnedOn = await refuseAnsweringHosts(control, found);
-  const systems = await systemsOf(control, found);
+  const { systems, failed } = await systemsOf(control, found);
   await refuseArchivingHosts(control, found, systems);
   progress.done();
   const authority = await authorityOf(home, found);
@@ -123,6 +125,10 @@ async function begin(
   await confirm([
     `the commits that ${member.name} has not received are lost, even acknowledged ones`,
     `cluster ${spec.cluster} ends for good on this machine, with its branches${systems.length > 0 ? ', and is locked out of its repository' : ''}`,
+    ...[...failed].map(
+      ([where, error]) =>
+        `it is not locked out of ${where}, and could go on writing there: ${toReport(error).message}`,
+    ),
     ...(authority === null
       ? [
           'this host lacks the key of the certificate authority, so clients that verify the server need the new file that `pgorbit ca` will print',
@@ -142,7 +148,13 @@ async function begin(
   const signed = signLockOut({ lost: document.id, successor: name, at }, secrets);
   for (const system of systems) {
     progress.step(`lock ${spec.cluster} out of ${system.path()}`);
-    await lockOut(system, detached.owner, signed);
+    await lockOut(system, detached.owner, signed).catch((error: unknown) => {
+      failed.set(system.store.where, error);
+      // One that is full or read-only must not keep the member from serving.
+      if (control.signal.aborted || systems.every(({ store }) => failed.has(store.where)))
+        throw error;
+      progress.warn(toReport(error).message);
+    });
   }
   if (authority !== null)
     await writeAuthority(
@@ -160,6 +172,7 @@ async function begin(
     manifest,
     secrets,
     takenOver,
+    ...(failed.size > 0 && { notLockedOut: [...failed.keys()] }),
   };
   await writeJson(rescueFile(home, name), rescue);
   return rescue;
@@ -205,33 +218,39 @@ async function refuseUnfit(
   }
 }
 
-/** The folders in the repository to which the lost group may write: one for each major version. */
+/**
+ * The folders to which the lost group may write: one for each repository and major version.
+ * @returns also the errors of the repositories that can't be read
+ * @throws `unsafe` if none can be read
+ */
 async function systemsOf(
   control: Control,
   { spec, group, document, owner }: Detachable,
-): Promise<SystemFolder[]> {
-  if (group.archive === null) return [];
-  const { to, packing } = group.archive;
-  try {
-    const store = await repositoryOf(control, to, { keyFile: packing?.keyFile ?? undefined });
-    const found: SystemFolder[] = [];
-    for (const system of await SystemFolder.all(store)) {
-      if (system.name.replace(/-\d+$/, '') !== `${spec.cluster}-${group.name}`) continue;
-      const id = (await readOwner(system))?.clusterId;
-      if (id !== undefined && (id === document.id || id === owner?.clusterId)) found.push(system);
-    }
-    return found;
-  } catch (cause) {
-    control.signal.throwIfAborted();
-    throw new PgorbitError(
-      'unsafe',
-      `cluster ${spec.cluster} can't be locked out of its repository: ${toReport(cause).message}; nothing was changed`,
-      {
-        hint: 'give this machine access to the repository and its key; if that is lost too, leave out --take-over',
-        cause,
-      },
-    );
-  }
+): Promise<{ systems: SystemFolder[]; failed: Map<string, unknown> }> {
+  const { read, failed } = await readEach(
+    control,
+    repositoriesOf(group).map(asNamed),
+    {},
+    async (store) => {
+      const found: SystemFolder[] = [];
+      for (const system of await SystemFolder.all(store)) {
+        if (system.name.replace(/-\d+$/, '') !== `${spec.cluster}-${group.name}`) continue;
+        const id = (await readOwner(system))?.clusterId;
+        if (id !== undefined && (id === document.id || id === owner?.clusterId)) found.push(system);
+      }
+      return found;
+    },
+  );
+  if (read.length > 0 || failed.size === 0) return { systems: read.flat(), failed };
+  const causes = [...failed.values()];
+  throw new PgorbitError(
+    'unsafe',
+    `cluster ${spec.cluster} can't be locked out of its repository: ${causes.map((one) => toReport(one).message).join('; ')}; nothing was changed`,
+    {
+      hint: 'give this machine access to the repository and its key; if that is lost too, leave out --take-over',
+      cause: causes[0],
+    },
+  );
 }
 
 /** Null unless this is a control host. */

@@ -9,6 +9,8 @@ import { archivesDir } from '../../members/archiver/runner.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { knock } from '../../system/knock.ts';
 import type { Detachable } from './detachable.ts';
+import { archiverId, MOST_REPOSITORIES } from '../../model/repositories.ts';
+import { readConfig } from '../../backup/archive/files.ts';
 
 /** Allows for TCP's first retransmission. */
 const KNOCK_MS = 2_500;
@@ -62,17 +64,24 @@ export async function refuseAnsweringHosts(
   return [...new Set(refusing.map(({ name }) => name))];
 }
 
+const plain = (repository: string): string => repository.replace(/\/+$/, '');
+
 /** @throws `unsafe` if a host that this one can't reach writes to the repository */
 export async function refuseArchivingHosts(
   { home, signal }: Control,
   { spec, group, member }: Detachable,
   systems: readonly SystemFolder[],
 ): Promise<void> {
-  const own = adoptArchiver(join(archivesDir(home, spec.cluster, member.host), group.name));
-  own?.release();
-  // The signs would be this host's own.
-  if (own !== null) return;
-  for (const system of systems)
+  // The signs of an archiver on this host would be its own.
+  const own: string[] = [];
+  for (let index = 0; index < MOST_REPOSITORIES; index += 1) {
+    const dir = join(archivesDir(home, spec.cluster, member.host), archiverId(group.name, index));
+    const archiver = adoptArchiver(dir);
+    archiver?.release();
+    const config = archiver && (await readConfig(dir));
+    if (config !== null) own.push(plain(config.to));
+  }
+  for (const system of systems.filter(({ store }) => !own.includes(plain(store.where))))
     if (await isArchiving(system, signal))
       throw new PgorbitError(
         'unsafe',

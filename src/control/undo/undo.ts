@@ -26,6 +26,7 @@ import {
 import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { drive } from '../operate/drive.ts';
 import { onAgent } from './on-agent.ts';
+import { repositoriesOf } from '../../model/repositories.ts';
 
 const HOST_IS_SILENT = 'the archiving host does not answer, so this machine reads the repository';
 
@@ -231,10 +232,13 @@ async function run<Task extends UndoTask>(
 function archivingHost(
   { progress }: Control,
   { agents }: StatusDocument,
-  { archive }: GroupStatus,
+  group: GroupStatus,
   task: UndoTask,
 ): string | null {
-  const agent = agents.find(({ host, state }) => host === archive?.host && state !== 'unreachable');
+  const archives = repositoriesOf(group).map(({ archive }) => archive);
+  const [agent] = [...archives.filter(({ error }) => error === null), ...archives].flatMap((one) =>
+    agents.filter(({ host, state }) => host === one.host && state !== 'unreachable'),
+  );
   if (agent === undefined) {
     progress.note(HOST_IS_SILENT);
     return null;

@@ -26,10 +26,17 @@ export function withBackup(
           ? 'add them at the primary site'
           : 'run `pgorbit adopt --finish` first',
     });
-  const { name, archive, backup } = chooseClientGroup(Object.values(spec.groups), wanted);
+  const { name, archive, backup, repositories } = chooseClientGroup(
+    Object.values(spec.groups),
+    wanted,
+  );
+  if (repositories !== undefined)
+    throw new PgorbitError('usage', `the \`backup\` of group ${name} is a list`, {
+      hint: 'add or change an entry in the manifest, and run `pgorbit up`',
+    });
   if (archive !== null && plain(archive.to) !== plain(to))
     throw new PgorbitError('usage', `group ${name} already has the repository ${archive.to}`, {
-      hint: 'name that one, or change it in the manifest; `pgorbit backup --repo REPOSITORY` takes a single backup elsewhere',
+      hint: 'name that one, or change it in the manifest, where `backup` can also be a list; `pgorbit backup --repo REPOSITORY` takes a single backup elsewhere',
     });
   const at = ['groups', name, 'backup'];
   if (writtenAt(text, at) == null)

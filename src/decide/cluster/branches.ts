@@ -5,6 +5,7 @@ import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { storageHostOf, volumeOf } from '../group/on-volume.ts';
 import { chooseMember, groupAmong } from './names.ts';
+import { archiversOf } from '../../model/repositories.ts';
 
 /**
  * A clone needs the host of its member, and a backup one that is known to reach the repository.
@@ -51,9 +52,10 @@ export function placeBranch(
     wanted.at === null &&
     volumeOf(group, primary) !== null &&
     storageHostOf(spec, group, primary) === undefined;
+  const archiver = archiversOf(record).find(({ to }) => to === group.archive?.to) ?? record.archive;
   return {
     group: name,
     from: null,
-    host: (mayClone ? null : record.archive?.host) ?? primary.host,
+    host: (mayClone ? null : archiver?.host) ?? primary.host,
   };
 }

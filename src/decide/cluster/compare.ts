@@ -1,7 +1,7 @@
 /** Compares the spec in force with the one that is wanted. Pure. */
 import type { AgentAddress } from '../../model/agents.ts';
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
-import type { ClusterSpec } from '../../model/spec.ts';
+import type { ClusterSpec, BackupSettings } from '../../model/spec.ts';
 import { type Change, diffSpecs, formatChanges } from '../../manifest/diff.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { differsFromCron, doubtAbout } from '../../manifest/schedule.ts';
@@ -12,6 +12,7 @@ import { newNotifyFiles } from '../notify/targets.ts';
 import { type Feature, requireRelease } from '../../contract/release.ts';
 import { refuseReserved } from '../../manifest/names.ts';
 import { withCronInWorkers } from '../../engine/extensions.ts';
+import { repositoriesOf } from '../../model/repositories.ts';
 
 /**
  * The changes from `before` (null: a new cluster) to `after`. Throws `unsafe` or `remove-primary`
@@ -79,10 +80,16 @@ const hasReadExcept = ({ groups }: ClusterSpec): boolean =>
 const NAME_A_ZONE =
   'write the name of a zone, such as Europe/London, America/Chicago or Asia/Shanghai';
 
+const schedulesOf = ({ groups }: ClusterSpec): { name: string; backup: BackupSettings }[] =>
+  Object.values(groups).flatMap((group) =>
+    repositoriesOf(group).flatMap(({ backup }) => (backup ? { name: group.name, backup } : [])),
+  );
+
 /** A group that has such a zone already keeps it, because its backups would otherwise move. */
 export function refuseDoubtfulZone(before: ClusterSpec | null, after: ClusterSpec): void {
-  for (const { name, backup } of Object.values(after.groups)) {
-    if (backup === undefined || before?.groups[name]?.backup?.timezone === backup.timezone)
+  const earlier = before === null ? [] : schedulesOf(before);
+  for (const { name, backup } of schedulesOf(after)) {
+    if (earlier.some((one) => one.name === name && one.backup.timezone === backup.timezone))
       continue;
     const doubt = doubtAbout(backup.timezone);
     if (doubt !== null)
@@ -92,15 +99,15 @@ export function refuseDoubtfulZone(before: ClusterSpec | null, after: ClusterSpe
   }
 }
 
-export const zoneWarnings = ({ groups }: ClusterSpec): string[] =>
-  Object.values(groups).flatMap(({ name, backup }) => {
-    const doubt = doubtAbout(backup?.timezone ?? 'UTC');
+export const zoneWarnings = (spec: ClusterSpec): string[] =>
+  schedulesOf(spec).flatMap(({ name, backup }) => {
+    const doubt = doubtAbout(backup.timezone);
     return doubt === null ? [] : `in group ${name}, ${doubt}: ${NAME_A_ZONE}`;
   });
 
-export const scheduleWarnings = ({ groups }: ClusterSpec): string[] =>
-  Object.values(groups).flatMap(({ name, backup }) =>
-    [backup?.full, backup?.incremental, backup?.verify?.schedule]
+export const scheduleWarnings = (spec: ClusterSpec): string[] =>
+  schedulesOf(spec).flatMap(({ name, backup }) =>
+    [backup.full, backup.incremental, backup.verify?.schedule]
       .filter((schedule) => schedule != null && differsFromCron(schedule))
       .map(
         (schedule) =>
@@ -122,6 +129,11 @@ const NEWER_KEYS: readonly [string, Feature, (spec: ClusterSpec) => boolean][] =
     ({ groups }) => Object.values(groups).some(({ router }) => router?.certificate),
   ],
   ['workers', 'held-workers', ({ groups }) => Object.values(groups).some((one) => one.heldWorkers)],
+  [
+    'backup: [...]',
+    'several-repositories',
+    ({ groups }) => Object.values(groups).some((one) => one.repositories),
+  ],
   ['compact', 'compaction', ({ volumes }) => Object.values(volumes).some((one) => one.compact)],
   ['zone', 'zones', ({ hosts }) => Object.values(hosts).some((one) => one.zone)],
   [

@@ -1,7 +1,7 @@
 /** Checks whether a cluster is healthy and matches its manifest. Pure. */
 import { proxiesOf } from './routers.ts';
 import { onlyFollows } from '../adoption/view.ts';
-import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
+import type { GroupStatus, MemberStatus, StatusDocument, ArchiveStatus } from '../../model/api.ts';
 import type { ClusterSpec, Role } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { PAGE_DAMAGED } from '../group/damage.ts';
@@ -9,6 +9,7 @@ import { healthOf, type Reason } from '../../model/health.ts';
 import { clusterReasons, groupReasons, memberLeaving, memberProblems } from '../health/reasons.ts';
 import { SLOT_LOST } from '../../model/slots.ts';
 import { WRAPAROUND } from '../../model/xmin.ts';
+import { hasSeveral, repositoriesOf } from '../../model/repositories.ts';
 
 /**
  * What must not hold up a change: it may be what mends the backups, the repair of a damaged page
@@ -20,6 +21,9 @@ const isTolerated = ({ code, severity, parameters }: Reason, despiteProblems: bo
       (code !== 'writes-refused' &&
         [PAGE_DAMAGED, SLOT_LOST, WRAPAROUND].includes(parameters['problem'] ?? ''))
     : severity === 'notice' || code === 'member-stopped' || code === 'backup-problem';
+
+const archivesOf = (group: GroupStatus): ArchiveStatus[] =>
+  repositoriesOf(group).map(({ archive }) => archive);
 
 /**
  * Lists why the cluster is not yet healthy or does not match `spec`: one phrase for each member or
@@ -50,12 +54,18 @@ export function missing(
     if (all.length > 0) return all;
     // The group counts as healthy until an archiver that has just started finds a fault.
     // A standby site has none.
-    const archive = onlyFollows(status) ? null : group.archive;
-    if (group.state === 'healthy' && archive !== null && archive.state !== 'streaming')
-      return [`the archiver of group ${wanted.name} is ${archive.state}`];
-    const isWanted = ({ parameters }: Reason): boolean =>
-      parameters['problem'] === 'read-only' &&
-      /^(?:on|[ty1])/i.test(wanted.settings['default_transaction_read_only'] ?? '');
+    const archives = onlyFollows(status) ? [] : archivesOf(group);
+    const early = archives.find(({ state, error }) => state !== 'streaming' && !error);
+    // A repository that fails holds up no change while another one gets the WAL.
+    const isSpared = archives.some(({ state, error }) => state === 'streaming' && !error);
+    if (early !== undefined && (group.state === 'healthy' || isSpared))
+      return [
+        `the archiver of group ${wanted.name}${hasSeveral(group) ? ` for ${early.to}` : ''} is ${early.state}`,
+      ];
+    const isWanted = ({ code, parameters }: Reason): boolean =>
+      (code === 'archive-failing' && isSpared) ||
+      (parameters['problem'] === 'read-only' &&
+        /^(?:on|[ty1])/i.test(wanted.settings['default_transaction_read_only'] ?? ''));
     return groupReasons(group).every((one) => isWanted(one) || isTolerated(one, despiteProblems))
       ? []
       : [`group ${wanted.name} is ${group.state}${group.reason === '' ? '' : `: ${group.reason}`}`];
@@ -67,9 +77,10 @@ export function missing(
  * during a promotion streams the former timeline first, and then has to connect again.
  */
 export function unarchivedTimelines({ groups }: StatusDocument): string[] {
-  return groups.flatMap(({ name, members, archive }) => {
+  return groups.flatMap((group) => {
+    const { name, members } = group;
     const timeline = members.find(({ role }) => role === 'primary')?.timeline ?? 0;
-    return archive !== null && (archive.timeline ?? 0) < timeline
+    return archivesOf(group).some((archive) => (archive.timeline ?? 0) < timeline)
       ? [`timeline ${timeline} of group ${name} is not archived yet`]
       : [];
   });
@@ -84,8 +95,8 @@ export function overallState(status: StatusDocument): GroupStatus['state'] | 'no
 
 /** Whether something reports an error or is silent, so that waiting alone may not help. */
 export const isBroken = ({ agents, groups }: StatusDocument): boolean =>
-  groups.some(({ members, archive, ...group }) =>
-    [...members, ...proxiesOf(group), ...(archive === null ? [] : [archive])].some(
+  groups.some((group) =>
+    [...group.members, ...proxiesOf(group), ...archivesOf(group)].some(
       ({ host, error }) =>
         error !== null ||
         (host !== null && !agents.some((one) => one.host === host && one.state !== 'unreachable')),

@@ -5,7 +5,7 @@ import type { ClusterEdit, MemberStatus, StatusDocument } from '../../model/api.
 import type { ErrorCode } from '../../system/errors.ts';
 import { errorWith } from '../../system/testing/fixtures.ts';
 import { missing } from './health.ts';
-import { departureOf, pendingAfterLoss, refuseLosing } from './lost-hosts.ts';
+import { departureOf, pendingAfterLoss, refuseLosing, withoutReferences } from './lost-hosts.ts';
 import { groupStatus, memberStatus, statusDocument } from './testing/specs.ts';
 
 const manifest = `cluster: shop
@@ -109,6 +109,20 @@ describe('giving up the machine of h1', () => {
       members: { n2: { role: 'primary' } },
     });
     expect(wanted.changes.filter(({ needs }) => needs !== 'nothing')).toEqual([]);
+  });
+
+  it('is taken out of each repository of a list', () => {
+    const list =
+      'backup:\n      - { to: /a, archive: { hosts: [h1, h2] } }\n      - to: /b\n        archive:\n          hosts: [h1]';
+    const text = manifest.replace(/archive: .*/, list);
+    const load = (one: string) => {
+      const result = loadManifest(one, { file: 'shop.yaml', baseDir: '/' });
+      if (!result.ok) throw new Error(JSON.stringify(result.errors));
+      return result.spec;
+    };
+    expect(
+      load(withoutReferences(text, load(text), 'h1')).groups['main']!.repositories,
+    ).toMatchObject([{ archive: { hosts: ['h2'] } }, { archive: { hosts: null } }]);
   });
 
   it('needs `force` and a silent host', () => {

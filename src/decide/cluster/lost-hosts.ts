@@ -5,6 +5,7 @@ import type { ClusterEdit, GroupStatus, StatusDocument } from '../../model/api.t
 import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { isUp } from './health.ts';
+import { repositoriesOf } from '../../model/repositories.ts';
 
 export const answers = ({ agents }: StatusDocument, host: string): boolean =>
   agents.some((agent) => agent.host === host && agent.state !== 'unreachable');
@@ -129,17 +130,24 @@ export function withoutReferences(text: string, spec: ClusterSpec, host: string)
       const meant = members.filter(({ name, role }) => name === written || role === written);
       return written !== 'primary' && meant.length > 0 && meant.every((one) => one.host === host);
     };
+    const archives = repositoriesOf(group).map(({ archive: { hosts } }, i) => ({
+      path: [...at, ...(group.repositories ? ['backup', String(i)] : []), 'archive'],
+      hosts,
+    }));
     for (const [path, key] of [
       [at, 'preferred_primary'],
-      [[...at, 'archive'], 'source'],
+      ...archives.map((one) => [one.path, 'source']),
       ...members.map(({ name }) => [[...at, 'members', name], 'source']),
     ] as [string[], string][])
       if (isLost(writtenAt(text, [...path, key]))) text = setEntry(text, path, key, undefined);
-    for (const service of ['router', 'pgbouncer', 'archive'] as const) {
-      const hosts = group[service]?.hosts ?? [];
-      const rest = hosts.filter((one) => one !== host);
-      if (rest.length < hosts.length)
-        text = setEntry(text, [...at, service], 'hosts', rest.length === 0 ? undefined : rest);
+    for (const { path, hosts } of [
+      { path: [...at, 'router'], hosts: group.router?.hosts },
+      { path: [...at, 'pgbouncer'], hosts: group.pgbouncer?.hosts },
+      ...archives,
+    ]) {
+      const rest = hosts?.filter((one) => one !== host) ?? [];
+      if (hosts?.includes(host))
+        text = setEntry(text, path, 'hosts', rest.length === 0 ? undefined : rest);
     }
   }
   return text;

@@ -4,7 +4,8 @@ import type { ArchiveReport } from '../../model/report.ts';
 import type { ArchiveSettings } from '../../model/spec.ts';
 import { memberRecord, memberSpec, reportOn, Scene } from './testing/build.ts';
 import { HOST_LOST_MS, UNUSABLE_MS } from './archive.ts';
-import { ARCHIVE_SLOT } from '../../model/backups.ts';
+import { ARCHIVE_SLOT, isArchiveSlot } from '../../model/backups.ts';
+import { archiversOf } from '../../model/repositories.ts';
 
 const settings = (patch: Partial<ArchiveSettings> = {}): ArchiveSettings => ({
   to: '/srv/wal',
@@ -190,5 +191,53 @@ describe('the source of archived WAL', () => {
     expect(slots(members['n3']!.goal)).toEqual([]);
     s.spec.archive = null;
     expect(JSON.stringify(s.decide())).not.toContain(ARCHIVE_SLOT);
+  });
+});
+
+describe('several repositories', () => {
+  function listing(s: Scene, ...places: string[]): Record<string, unknown>[] {
+    s.spec.repositories = places.map((to) => ({ archive: settings({ to }) }));
+    s.spec.archive = s.spec.repositories[0]!.archive;
+    return archiversOf(s.decide()).map(({ to, host, epoch }) => ({ to, host, epoch }));
+  }
+  const slotsOf = (s: Scene): string[] => {
+    const { goal } = s.record!.members['n1']!;
+    return goal.kind === 'primary' ? goal.slots.filter(isArchiveSlot) : [];
+  };
+
+  it('keep their archivers and slots when the list changes', () => {
+    const s = scene();
+    const [a, b] = [
+      { to: '/a', host: 'h2', epoch: 1 },
+      { to: '/b', host: 'h2', epoch: 2 },
+    ];
+    expect(listing(s, '/a')).toEqual([a]);
+    expect(listing(s, '/b', '/a')).toEqual([a, b]);
+    expect(slotsOf(s)).toEqual([ARCHIVE_SLOT, `${ARCHIVE_SLOT}_1`]);
+    expect(listing(s, '/b')).toEqual([{ ...a, host: null }, b]);
+    expect(slotsOf(s)).toEqual([`${ARCHIVE_SLOT}_1`]);
+  });
+
+  it('get a higher epoch if they return with another archiver', () => {
+    const s = scene();
+    listing(s, '/a', '/b');
+    listing(s, '/a', '/c');
+    expect(listing(s, '/b', '/c')).toMatchObject([
+      { to: '/b', epoch: 4 },
+      { to: '/c', epoch: 3 },
+    ]);
+  });
+
+  it('change their hosts independently', () => {
+    const s = scene();
+    listing(s, '/a', '/b');
+    const error = { code: 'permission', message: 'no' } as const;
+    s.archive = said();
+    s.otherArchives = [said({ epoch: 2, state: 'waiting', error })];
+    pass(s, UNUSABLE_MS + 2_000);
+    expect(archiversOf(s.record)).toMatchObject([
+      { host: 'h2', epoch: 1 },
+      { host: 'h3', epoch: 3 },
+    ]);
   });
 });

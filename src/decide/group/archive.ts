@@ -1,4 +1,4 @@
-/** Chooses the host that archives a group's WAL, and the members that it takes the WAL from. */
+/** For each repository of a group, chooses the host that archives, and the members that it takes the WAL from. */
 import type { ErrorCode } from '../../system/errors.ts';
 import type { ArchiveRecord, Endpoint, MemberRecord } from '../../model/record.ts';
 import type { ArchiveReport } from '../../model/report.ts';
@@ -8,6 +8,7 @@ import { same } from '../../system/same.ts';
 import { FRESH_MS, isMember, lsnNumber, streams, type Context } from './context.ts';
 import { endpoint } from './goals.ts';
 import { awaitsNews } from './news.ts';
+import { archiversOf, repositoriesOf } from '../../model/repositories.ts';
 
 /**
  * How long the archiving host's agent may be silent before another host takes over. This is long
@@ -41,29 +42,61 @@ const HERE_ALONE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 ]);
 
 export function archive(context: Context): boolean {
-  const before = context.record.archive ?? null;
-  const wanted = context.spec.archive;
-  const after = wanted === null ? off(before) : assigned(context, wanted, before);
-  if (after === null || same(after, before)) return false;
-  context.change({ archive: after });
-  if (after.host !== before?.host || after.epoch !== before.epoch) tell(context, before, after);
+  const before = archiversOf(context.record);
+  const wanted = repositoriesOf(context.spec).map((one) => one.archive);
+  const isFree = ({ to }: ArchiveRecord): boolean => !wanted.some((one) => one.to === to);
+  const after = [...before];
+  const used = new Set<number>();
+  for (const settings of wanted) {
+    const own = after.findIndex(({ to }) => to === settings.to);
+    const free = after.findIndex((one, i) => isFree(one) && !used.has(i));
+    const index = own >= 0 ? own : free >= 0 ? free : after.length;
+    const record = assigned(context, settings, after, index);
+    if (record === null) continue;
+    after[index] = record;
+    used.add(index);
+  }
+  for (const [index, record] of after.entries()) if (!used.has(index)) after[index] = off(record);
+  if (same(after, before)) return false;
+  setArchivers(context, after);
+  for (const [index, record] of after.entries()) {
+    const former = before[index] ?? null;
+    if (record.host !== former?.host || record.epoch !== former.epoch)
+      tell(context, former, record);
+  }
   return true;
 }
+
+function setArchivers(context: Context, [first, ...others]: ArchiveRecord[]): void {
+  if (first !== undefined)
+    context.change({ archive: first, ...(others.length > 0 && { otherArchives: others }) });
+}
+
+/** Higher than all, because a repository may have had another of the group's archivers before. */
+const nextEpoch = (all: readonly ArchiveRecord[]): number =>
+  Math.max(0, ...all.map(({ epoch }) => epoch)) + 1;
 
 /**
  * Archiving was turned off. The epoch is kept: if archiving is turned on again, the next archiver
  * needs a higher one than all before it.
  */
-const off = (before: ArchiveRecord | null): ArchiveRecord | null =>
-  before === null ? null : { ...before, host: null, begun: false, attempts: 0, sources: [] };
+const off = (before: ArchiveRecord): ArchiveRecord => ({
+  ...before,
+  host: null,
+  begun: false,
+  attempts: 0,
+  sources: [],
+});
 
 function assigned(
   context: Context,
   wanted: ArchiveSettings,
-  before: ArchiveRecord | null,
+  all: readonly ArchiveRecord[],
+  index: number,
 ): ArchiveRecord | null {
+  const before = all[index] ?? null;
   if (context.record.systemIdentifier === null) return before;
-  const report = reported(context, before);
+  const report = reported(context, before, index);
   const moved = before?.to !== wanted.to;
   const choice = chooseHost(context, wanted, before, report);
   if (choice === null) return before;
@@ -74,7 +107,7 @@ function assigned(
   const isRestorable = report?.lsn != null && report.backups?.restorableFrom != null;
   const { successions, needsBackup } = moved ? {} : before;
   return {
-    epoch: (before?.epoch ?? 0) + (stays ? 0 : 1),
+    epoch: stays ? before.epoch : nextEpoch(all),
     host: choice.host,
     to: wanted.to,
     begun,
@@ -93,18 +126,32 @@ const SUCCESSIONS_KEPT = 8;
  * about the former system counts any more.
  */
 export function archiveSuccessor(context: Context, change: Omit<Succession, 'at'>): void {
-  const { archive: before } = context.record;
-  if (before?.host == null) return;
-  const all = [...(before.successions ?? []), { ...change, at: context.input.date ?? 0 }];
-  const successions = all.slice(-SUCCESSIONS_KEPT);
-  context.change({
-    archive: { ...before, epoch: before.epoch + 1, sources: [], successions, needsBackup: true },
-  });
+  const all = archiversOf(context.record);
+  const epoch = nextEpoch(all);
+  const latest = { ...change, at: context.input.date ?? 0 };
+  const continued = (before: ArchiveRecord): ArchiveRecord => {
+    const successions = [...(before.successions ?? []), latest].slice(-SUCCESSIONS_KEPT);
+    return { ...before, epoch, sources: [], successions, needsBackup: true };
+  };
+  setArchivers(
+    context,
+    all.map((one) => (one.host === null ? one : continued(one))),
+  );
 }
 
+/** The last report of each archiver, by index. */
+export const archiveReports = ({ input }: Context): (ArchiveReport | null)[] => [
+  input.archive ?? null,
+  ...(input.otherArchives ?? []),
+];
+
 /** The archiver's last report; null unless it matches the currently assigned host and epoch. */
-function reported(context: Context, before: ArchiveRecord | null): ArchiveReport | null {
-  const report = context.input.archive ?? null;
+function reported(
+  context: Context,
+  before: ArchiveRecord | null,
+  index: number,
+): ArchiveReport | null {
+  const report = archiveReports(context)[index] ?? null;
   return before !== null && report?.host === before.host && report.epoch === before.epoch
     ? report
     : null;
@@ -127,7 +174,7 @@ function chooseHost(
     present !== null &&
     report?.error != null &&
     (HERE_ALONE.has(report.error.code) || report.state === 'stopped');
-  const hinderedFor = context.heldFor(`archive-unusable:${present}`, hindered);
+  const hinderedFor = context.heldFor(`archive-unusable:${present}:${wanted.to}`, hindered);
   if (present !== null && hosts.includes(present)) {
     const unusable =
       hindered && hinderedFor >= UNUSABLE_MS * 2 ** Math.min(before?.attempts ?? 0, 5);
@@ -140,7 +187,7 @@ function chooseHost(
   const first = alive[0];
   const early =
     first !== undefined &&
-    context.heldFor('archive-first', true) < FIRST_MS &&
+    context.heldFor(`archive-first:${wanted.to}`, true) < FIRST_MS &&
     Object.values(context.spec.members).some(
       (member) => !context.record.members[member.name]?.joined,
     );
@@ -207,8 +254,8 @@ function chooseSources(
   );
   const judged = meant.map((member) => {
     const well = isHealthy(context, member, report);
-    const lost = context.heldFor(`archive-lost:${member.name}`, !well);
-    const back = context.heldFor(`archive-well:${member.name}`, well);
+    const lost = context.heldFor(`archive-lost:${member.name}:${wanted.to}`, !well);
+    const back = context.heldFor(`archive-well:${member.name}:${wanted.to}`, well);
     return {
       member,
       kept: member.name === present && (lost < LOST_MS || awaitsNews(context, member.name)),

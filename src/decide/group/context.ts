@@ -63,6 +63,8 @@ export interface DecisionInput {
   stopping?: readonly string[];
   /** The last report about archiving, unless it is too old. */
   archive?: ArchiveReport | null;
+  /** The same for the record's `otherArchives`. */
+  otherArchives?: (ArchiveReport | null)[];
   /** This cluster's role as one of two sites; null if it has no second site. */
   site: SiteView | null;
   /** The operations of the whole cluster. Only requests get them: a failover waits for none. */

@@ -11,9 +11,10 @@ import { triesData } from './recall.ts';
 import { restoreGoal } from './restore-goals.ts';
 import { baseOf, upstreamOf } from './source.ts';
 import { hasSeveralDisks } from './witnesses.ts';
-import { ARCHIVE_SLOT } from '../../model/backups.ts';
+import { archiveSlot } from '../../model/backups.ts';
 import type { Endpoint, Goal, MemberRecord } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
+import { archiversOf } from '../../model/repositories.ts';
 
 /**
  * The name of a member's physical replication slot. PostgreSQL allows lower-case letters, digits
@@ -257,10 +258,10 @@ function slots(context: Context, holder: string, primary: string): string[] {
     )
     .filter((member) => upstreamOf(context, member, primary) === holder)
     .map(({ name }) => slotName(name));
-  const archived = (context.record.archive?.host ?? null) !== null && role !== 'standby';
+  const archivers = role === 'standby' ? [] : archiversOf(context.record);
   return [
     ...followers,
-    ...(archived ? [ARCHIVE_SLOT] : []),
+    ...archivers.flatMap(({ host }, index) => (host === null ? [] : archiveSlot(index))),
     ...(holder === primary ? siteSlots(context) : []),
   ].sort();
 }

@@ -20,6 +20,8 @@ import { writersOf } from './restore-goals.ts';
 import { withTimelines } from './timelines.ts';
 import { changeSystem, haveReplayed, mayStop, whyUpgradeFails } from './upgrade.ts';
 import { arePromisesAFence, voterSets } from './witnesses.ts';
+import { archiverIndex, repositoriesOf } from '../../model/repositories.ts';
+import { archiveReports } from './archive.ts';
 
 /** How long the preparing agent may be silent, and prepared data wait for the user's command. */
 export const PATIENCE_MS = 60_000;
@@ -161,7 +163,8 @@ function awaitWriters(context: Context, restore: Restore): boolean {
   const isArchived = hasArchived(context, end);
   const isUpgrade = restore.source.kind === 'upgrade';
   if (isUpgrade && (end === null || !haveReplayed(context, restore, end))) return false;
-  if (!isArchived && waited < ARCHIVE_MS + (context.spec.archive?.flushMs ?? 0)) return false;
+  const flushMs = Math.max(0, ...repositoriesOf(context.spec).map((one) => one.archive.flushMs));
+  if (!isArchived && waited < ARCHIVE_MS + flushMs) return false;
   const { prepared, final } = preparationOf(context, restore) ?? {};
   if (prepared === undefined || !final) return false;
   if (isUpgrade && prepared.upgrade?.oldEnd !== end?.lsn)
@@ -192,18 +195,24 @@ function seemsDown(context: Context, name: string): boolean {
 }
 
 /** Without a clean stop it is not known where the WAL ends, so the archiver gets all its time. */
-function hasArchived({ spec, input }: Context, end: WalPosition | null): boolean {
-  if (spec.archive === null) return true;
-  const { timeline = null, lsn = null } = input.archive ?? {};
-  return end !== null && timeline !== null && lsn !== null && covers({ timeline, lsn }, end);
+function hasArchived(context: Context, end: WalPosition | null): boolean {
+  return repositoriesOf(context.spec).every(({ archive }) => {
+    const index = Math.max(0, archiverIndex(context.record, archive.to));
+    const { timeline = null, lsn = null } = archiveReports(context)[index] ?? {};
+    return end !== null && timeline !== null && lsn !== null && covers({ timeline, lsn }, end);
+  });
 }
 
 /** @param end where the primary's WAL ends, if it was shut down cleanly */
 function giveUp(context: Context, restore: Restore, end: WalPosition | null): void {
-  const { record, input } = context;
+  const { record } = context;
   const number = (record.restores ?? 0) + 1;
   const timeline =
-    end?.timeline ?? Math.max(record.timelines.at(-1)?.timeline ?? 1, input.archive?.timeline ?? 1);
+    end?.timeline ??
+    Math.max(
+      record.timelines.at(-1)?.timeline ?? 1,
+      ...archiveReports(context).map((one) => one?.timeline ?? 1),
+    );
   const purpose = purposeOf(restore.source);
   // The history of the old system notes where that system was left.
   const left = purpose === 'rollback' ? record.upgraded?.old : undefined;

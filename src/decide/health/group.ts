@@ -1,6 +1,12 @@
 /** Judges the health of a group from its record and its members' reports. Pure. */
 import type { AdoptionStatus } from '../../model/adoption.ts';
-import type { ArchiveStatus, GroupStatus, MemberStatus, RouterStatus } from '../../model/api.ts';
+import type {
+  ArchiveStatus,
+  GroupStatus,
+  MemberStatus,
+  RouterStatus,
+  RepositoryStatus,
+} from '../../model/api.ts';
 import { degradedIf, reason, type Reason } from '../../model/health.ts';
 import { STORAGE_SILENT } from '../../model/images.ts';
 import type { GroupRecord } from '../../model/record.ts';
@@ -14,6 +20,7 @@ import { stallOf } from '../group/stall.ts';
 import * as shown from './reasons.ts';
 import { waitOf } from './waits.ts';
 import { writeObstacle } from '../../model/writes.ts';
+import { archiversOf, hasSeveral, repositoriesOf } from '../../model/repositories.ts';
 
 interface Look {
   spec: GroupSpec;
@@ -22,6 +29,7 @@ interface Look {
   members: MemberStatus[];
   archive: ArchiveStatus | null;
   backups: GroupStatus['backups'];
+  repositories?: RepositoryStatus[];
   /** The last report of each member; null if it is missing or too old. */
   reportOf: (member: string) => MemberReport | null;
   /** Whether the host does not count as lost yet, and whether its agent has reported of late. */
@@ -210,7 +218,9 @@ const isInUpkeep = ({ operation }: GroupRecord, { name, state, error }: MemberSt
 
 /** What differs from the manifest although the group works. */
 function troubles(look: Look, record: GroupRecord): Reason[] {
-  const { spec, members, archive, backups, routers } = look;
+  const { spec, members, routers } = look;
+  const repositories = repositoriesOf(look);
+  const nameOf = ({ to }: ArchiveStatus): string => (hasSeveral(look) ? to : '');
   const others = members.filter((member) => member.name !== record.primary);
   const wanted = others.filter(
     (member) => spec.members[member.name] !== undefined && member.stoppedSince === undefined,
@@ -253,17 +263,20 @@ function troubles(look: Look, record: GroupRecord): Reason[] {
           ? reason('router-unknown', host, { name })
           : reason('router-closed', host, { name, error: error?.message ?? '' }),
       ),
-    shown.archiveFailing(archive),
-    archiveMoving(record, archive),
+    repositories.flatMap(({ archive }) => [
+      ...shown.archiveFailing(archive, nameOf(archive)),
+      ...archiveMoving(record, archive, nameOf(archive)),
+    ]),
     begins && voterChange === null ? reason('voters-unchosen') : [],
-    shown.backupProblems(backups),
+    repositories.flatMap(({ archive, backups }) => shown.backupProblems(backups, nameOf(archive))),
   ].flat();
 }
 
 /** When another host takes over from one that could not archive, it has no error at first. */
-function archiveMoving(record: GroupRecord, archive: GroupStatus['archive']): Reason[] {
-  if (!record.archive?.attempts || archive?.host == null) return [];
+function archiveMoving(record: GroupRecord, archive: ArchiveStatus, name: string): Reason[] {
+  const attempts = archiversOf(record).find(({ to }) => to === archive.to)?.attempts;
+  if (!attempts || archive.host === null) return [];
   if (archive.error !== null || archive.state === 'streaming') return [];
   const error = `the last host could not use ${archive.to}, and ${archive.host} is trying now`;
-  return [reason('archive-failing', '', { error })];
+  return [reason('archive-failing', name, { error })];
 }

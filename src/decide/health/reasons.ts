@@ -21,11 +21,14 @@ export const memberProblems = (members: readonly MemberStatus[]): Reason[] =>
 export const memberLeaving = ({ name, host, state }: MemberStatus): Reason =>
   reason('member-leaving', name, { awaits: state === 'unknown' ? host : '' });
 
-export const archiveFailing = (archive: GroupStatus['archive']): Reason[] =>
-  archive?.error ? [reason('archive-failing', '', { error: archive.error.message })] : [];
+/** @param to names the repository, if the group has several */
+export const archiveFailing = (archive: GroupStatus['archive'], to = ''): Reason[] =>
+  archive?.error ? [reason('archive-failing', to, { error: archive.error.message })] : [];
 
-export const backupProblems = (backups: GroupStatus['backups']): Reason[] =>
-  backupTroubles(backups).map((detail) => reason('backup-problem', '', { detail }));
+export const backupProblems = (backups: GroupStatus['backups'], to = ''): Reason[] =>
+  backupTroubles(backups).map((text) =>
+    reason('backup-problem', to, { detail: to ? `in ${to}, ${text}` : text }),
+  );
 
 export const peerSilent = (site: StatusDocument['site'] | null): Reason[] =>
   site?.peer.answers === false ? [reason('peer-silent', site.peer.cluster)] : [];

@@ -4,13 +4,20 @@
  * The errors of servers and the failures of test restores may quote a query, so they are left out.
  */
 import { PGBOUNCER } from '../../manifest/routers.ts';
-import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
+import type {
+  GroupStatus,
+  MemberStatus,
+  StatusDocument,
+  ArchiveStatus,
+  RepositoryStatus,
+} from '../../model/api.ts';
 import { explainSilence, type Reason, type ReasonCode } from '../../model/health.ts';
 import type { Alert } from '../../model/notify.ts';
 import { SLOT_AT_RISK } from '../../model/slots.ts';
 import { backupTroubles } from '../cluster/backups.ts';
 import { isUnheard, isUp } from '../cluster/health.ts';
 import { clusterReasons, groupReasons } from '../health/reasons.ts';
+import { hasSeveral, repositoriesOf } from '../../model/repositories.ts';
 
 export interface Condition {
   /** The same for as long as the condition lasts, also if it gets worse. */
@@ -53,7 +60,7 @@ export const conditionsOf = (
     ...groupReasons(group).flatMap((found) => ofReason(found, group.name)),
     ...group.members.flatMap((member) => ofMember(group, member)),
     ...fullVolume(group),
-    ...ofRepository(group),
+    ...repositoriesOf(group).flatMap((one) => ofRepository(group, one)),
   ]),
 ];
 
@@ -62,11 +69,13 @@ export const conditionsOf = (
  * that it is over: the disk of a lost host is still full.
  */
 export function unknownSources(status: StatusDocument): Set<string> {
-  const ofGroup = ({ name, state, members, archive, backups }: GroupStatus): string[] => [
-    ...(state === 'down' ? [`group/${name}`] : []),
-    ...members.flatMap((one) => (isUp(one) ? [] : `member/${name}/${one.name}`)),
-    ...(archive === null || archive.state === 'streaming' ? [] : [`archive/${name}`]),
-    ...(archive === null || (backups && backups.running === null) ? [] : [`backups/${name}`]),
+  const ofGroup = (group: GroupStatus): string[] => [
+    ...(group.state === 'down' ? [`group/${group.name}`] : []),
+    ...group.members.flatMap((one) => (isUp(one) ? [] : `member/${group.name}/${one.name}`)),
+    ...repositoriesOf(group).flatMap(({ archive, backups }) => [
+      ...(archive.state === 'streaming' ? [] : [`archive/${keyOf(group, archive)}`]),
+      ...(backups && backups.running === null ? [] : [`backups/${keyOf(group, archive)}`]),
+    ]),
   ];
   return new Set([
     ...status.agents.flatMap(({ host }) => (isUnheard(status, host) ? hostKey(host) : [])),
@@ -254,17 +263,31 @@ function ofMember({ name: group, storage }: GroupStatus, member: MemberStatus): 
   return [{ key: source, source, holdMs: HOLD_MS.long, alert }];
 }
 
-function ofRepository({ name: group, archive, backups }: GroupStatus): Condition[] {
+const keyOf = (group: GroupStatus, { to }: ArchiveStatus): string =>
+  hasSeveral(group) ? `${group.name}/${to}` : group.name;
+
+function ofRepository(group: GroupStatus, { archive, backups }: RepositoryStatus): Condition[] {
+  const named = ({ summary, advice }: Words): Partial<Alert> =>
+    hasSeveral(group)
+      ? {
+          subject: archive.to,
+          summary: `repository ${archive.to}: ${summary}`,
+          advice: advice.replace(
+            /`(pgorbit backup(?: verify)?)`/,
+            (_, command: string) => `\`${command} --repo ${archive.to}\``,
+          ),
+        }
+      : {};
   const errorOf = (task: string): string | undefined =>
     backups?.errors.find((one) => one.task === task)?.error.message;
   const condition = (source: string, words: Words): Condition => ({
-    key: `${words.code}/${group}`,
-    source: `${source}/${group}`,
+    key: `${words.code}/${keyOf(group, archive)}`,
+    source: `${source}/${keyOf(group, archive)}`,
     holdMs: HOLD_MS.usual,
-    alert: firing({ group, level: 'error', ...words }),
+    alert: firing({ group: group.name, level: 'error', ...words, ...named(words) }),
   });
   const found: Condition[] = [];
-  if (archive?.error)
+  if (archive.error)
     found.push(
       condition('archive', {
         code: 'archive-failing',

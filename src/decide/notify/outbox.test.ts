@@ -165,6 +165,7 @@ it('tells of each crash once, after the recovery, unless a failover has followed
 const QUERY = 'select card from customers';
 const error = { code: 'postgres-failed', message: `STATEMENT: ${QUERY}` } as const;
 const backups = (patch: object): Partial<GroupStatus> => ({
+  archive: { state: 'streaming', error: null } as GroupStatus['archive'],
   backups: {
     last: null,
     errors: [],
@@ -193,4 +194,23 @@ it.each<[string[], Partial<GroupStatus>, Partial<MemberStatus>?]>([
   const cluster = Object.assign(new Cluster(), { group, member });
   expect(cluster.pass(120)).toEqual(expected);
   expect(JSON.stringify(cluster.document)).not.toContain(QUERY);
+});
+
+it('tells of each repository by itself', () => {
+  const cluster = new Cluster();
+  const failing = (...places: string[]): void => {
+    const repositories = ['/a', '/b'].map((to) => ({
+      archive: places.includes(to)
+        ? { to, state: 'waiting', error }
+        : { to, state: 'streaming', error: null },
+    }));
+    cluster.group = { ...repositories[0], repositories } as Partial<GroupStatus>;
+  };
+  failing('/b');
+  expect(cluster.pass(120)).toEqual(['firing archive-failing']);
+  expect(JSON.stringify(cluster.document)).toContain('repository /b: WAL is not archived');
+  failing('/a', '/b');
+  expect(cluster.pass(120)).toEqual(['firing archive-failing']);
+  failing('/a');
+  expect(cluster.pass(120)).toEqual(['resolved archive-failing']);
 });

@@ -9,7 +9,7 @@ import { repositoryOf } from '../repository.ts';
 export interface LockOutsJob {
   home: string;
   cluster: string;
-  folders: { to: string; keyFile: string | undefined; group: string; systemIdentifier: string }[];
+  folders: { to: string; keyFile?: string | undefined; group: string; systemIdentifier: string }[];
 }
 
 /** Each one is passed on at once, because another repository may hang. */

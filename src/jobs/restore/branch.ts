@@ -6,11 +6,14 @@ import { requireRoomFor, restoreCopy } from './restore-copy.ts';
 import { chooseRestore } from './choose.ts';
 import type { Control } from '../../common/control.ts';
 import type { EngineSpec } from '../../model/spec.ts';
+import type { NamedRepository } from '../../model/restore.ts';
 
 export interface RestoreJob {
   home: string;
   repository: string;
   keyFile: string | undefined;
+  /** Takes the place of the last two if the group has several repositories. */
+  among?: NamedRepository[];
   /** The name of the database system's folder in the repository. */
   cluster: string;
   target: string;
@@ -25,7 +28,8 @@ export interface Restored {
 }
 
 export async function restoreBranch(control: Control, job: RestoreJob): Promise<Restored> {
-  const options = { repo: job.repository, keyFile: job.keyFile };
+  const { repository: repo, keyFile, among } = job;
+  const options = among ? { among } : { repo, keyFile };
   const { parts, target } = await chooseRestore(control, options, {
     backup: 'latest',
     to: job.target,

@@ -21,9 +21,10 @@ import { PgorbitError } from '../../system/errors.ts';
 import type { Control } from '../../common/control.ts';
 import { findSharded } from './sharded.ts';
 import { formatMs, formatTime } from '../../common/units.ts';
-import { openSelected, type StoredBackup, type StoredOptions } from '../stored.ts';
+import { type Selected, type StoredBackup, type StoredOptions, openSelected } from '../stored.ts';
 import { shardedRefusal } from '../../decide/cluster/undo.ts';
 import type { Mistake } from '../../model/mistake.ts';
+import { aimOf, inFirstRepository, requireReach } from './choose-repository.ts';
 
 /** What a person has typed. */
 export interface Wanted {
@@ -48,10 +49,33 @@ export interface Chosen {
 export async function chooseRestore(
   control: Control,
   options: StoredOptions,
-  { backup, to = 'latest', timeline, before }: Wanted,
+  wanted: Wanted,
 ): Promise<Chosen> {
+  const { backup, to = 'latest', timeline, before } = wanted;
   const plain = mayBeName(to) ? null : parseTarget(to, timeline);
-  const { store, whose } = await openSelected(control, options);
+  const aim = aimOf(backup, before ?? to, timeline);
+  return inFirstRepository(control, options, aim, async (selected, isChoice) => {
+    const chosen = await chooseThere(control, selected, wanted, plain);
+    if (isChoice) await requireReach(control, chosen.parts[0]!, chosen.target);
+    return chosen;
+  });
+}
+
+/** For a test, which must not pass because another repository is sound. */
+export const chooseLatest = async (
+  control: Control,
+  options: StoredOptions,
+  backup: string,
+): Promise<Chosen> =>
+  chooseThere(control, await openSelected(control, options), { backup }, { kind: 'latest' });
+
+/** @param plain the target, unless it may be the name of a restore point */
+async function chooseThere(
+  control: Control,
+  { store, whose }: Selected,
+  { backup, to = 'latest', timeline, before }: Wanted,
+  plain: Target | null,
+): Promise<Chosen> {
   const parts = await findSharded(control, store, whose, backup);
   if (before !== undefined) {
     if (parts !== null) throw shardedRefusal();
@@ -91,10 +115,10 @@ export async function targetForAgent(
   options: StoredOptions,
   { backup, to = 'latest', timeline }: Wanted,
 ): Promise<Target> {
-  const open = async (): Promise<SystemFolder> => {
-    const { store, whose } = await openSelected(control, options);
-    return chooseInSuccession(store, whose, backup);
-  };
+  const open = (): Promise<SystemFolder> =>
+    inFirstRepository(control, options, { target: 'point' }, ({ store, whose }) =>
+      chooseInSuccession(store, whose, backup),
+    );
   const system = mayBeName(to) && !isOnlyName(to) ? await open().catch(() => null) : null;
   const target = await (system === null
     ? parseTarget(to, timeline)

@@ -19,10 +19,12 @@ import type { Control, Progress } from '../../common/control.ts';
 import { formatBytes, formatMs } from '../../common/units.ts';
 import { repositoryOf } from '../repository.ts';
 import { chooseIn } from './choose.ts';
-import { describeTarget } from '../../backup/restore/target.ts';
+import { describeTarget, type Target } from '../../backup/restore/target.ts';
 import type { Engine } from '../../engine/find.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 import { RESTORES_ALL, withoutOmitted } from '../../backup/restore/partial.ts';
+import { aimOf, inFirstRepository, requireReach } from './choose-repository.ts';
+import type { Selected, StoredBackup } from '../stored.ts';
 
 type Base = Omit<Recovery, 'system' | 'target'> & { dir: string; timeline: number };
 
@@ -44,41 +46,35 @@ export async function prepareData(
     // The primary runs on the same machine, and has the memory that the settings ask for.
     settings: { shared_buffers: '256MB', huge_pages: 'off' },
     settle: async (connect) => {
-      await resetSlots(connect('postgres'));
+      await resetSlots(connect('postgres'), job.archiveSlots);
       subscriptions = await settleCopy(connect, secrets);
     },
   };
   if (source === null) control.progress.step('begin a new timeline');
-  const { timeline, backup = null } =
+  const { timeline, ...origin } =
     source === null
       ? {
-          ...(await keepingUnlogged(account, join(dir, 'data'), () => beginTimeline(base))),
+          timeline: (await keepingUnlogged(account, join(dir, 'data'), () => beginTimeline(base)))
+            .timeline,
           backup: null,
         }
       : await fromBackup(control, job, source, base);
   const timelines = await openDataDirectory(account, join(dir, 'data')).history(timeline);
-  return { timeline, timelines, backup, subscriptions };
+  return { timeline, timelines, ...origin, subscriptions };
 }
 
 async function fromBackup(
   control: Control,
-  { cluster, group, systemIdentifier, room }: PreparationJob,
+  job: PreparationJob,
   source: NonNullable<PreparationJob['source']>,
   base: Base,
-): Promise<{ timeline: number; backup: string }> {
+): Promise<{ timeline: number; backup: string; repository?: string }> {
+  const { room } = job;
   const { progress, signal } = control;
   if (source.jobs !== undefined) useJobs(source.jobs);
   progress.step('choose a backup');
-  const store = await repositoryOf(control, source.repository, source.options);
-  const system = SystemFolder.of(store, cluster, group, systemIdentifier);
-  const typed = await understand(system, source.target, source.timeline, control);
-  await refuseOtherSystem(system, typed);
-  await refuseBeforeFirstBackup(system);
-  if ((await system.labels()).length === 0)
-    throw new PgorbitError('no-such-backup', `${system.path()} holds no backup`, {
-      hint: 'only a backup of this very group can be restored in place; `pgorbit restore --as NAME` restores any other',
-    });
-  const { info, target } = await chooseIn(control, system, source.backup, typed);
+  const { system, info, target } = await chooseSource(control, job, source);
+  const { store } = system;
   const { lineage } = await outlineStored(system, info.label);
   // Backups that can't be read where they are have to be fetched before they are combined.
   const bytes = lineage
@@ -98,7 +94,36 @@ async function fromBackup(
     verdict,
     target,
   });
-  return { timeline, backup: info.label };
+  return { timeline, backup: info.label, ...(source.among && { repository: store.where }) };
+}
+
+/** The repository, the backup and the target. */
+async function chooseSource(
+  control: Control,
+  { cluster, group, systemIdentifier }: PreparationJob,
+  source: NonNullable<PreparationJob['source']>,
+): Promise<StoredBackup & { target: Target }> {
+  const systemIn = ({ store }: Pick<Selected, 'store'>): SystemFolder =>
+    SystemFolder.of(store, cluster, group, systemIdentifier);
+  const chooseThere = async (system: SystemFolder): Promise<StoredBackup & { target: Target }> => {
+    const typed = await understand(system, source.target, source.timeline, control);
+    await refuseOtherSystem(system, typed);
+    await refuseBeforeFirstBackup(system);
+    if ((await system.labels()).length === 0)
+      throw new PgorbitError('no-such-backup', `${system.path()} holds no backup`, {
+        hint: 'only a backup of this very group can be restored in place; `pgorbit restore --as NAME` restores any other',
+      });
+    return { system, ...(await chooseIn(control, system, source.backup, typed)) };
+  };
+  const { repository, among, options } = source;
+  if (among === undefined)
+    return chooseThere(systemIn({ store: await repositoryOf(control, repository, options) }));
+  const search = { ...aimOf(source.backup, source.target, source.timeline), systemIn };
+  return inFirstRepository(control, { ...options, among }, search, async (selected) => {
+    const chosen = await chooseThere(systemIn(selected));
+    await requireReach(control, chosen, chosen.target);
+    return chosen;
+  });
 }
 
 /** restoreData(), with steps and the remaining time. */
@@ -154,4 +179,6 @@ export interface PreparationJob {
   timeline: number;
   engine: Engine;
   secrets: SecretsDocument;
+  /** The slots of the group's archivers. */
+  archiveSlots?: string[];
 }

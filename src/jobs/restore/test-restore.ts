@@ -22,7 +22,7 @@ import { Interrupted, type Control } from '../../common/control.ts';
 import { readApplied } from '../../common/client/admin.ts';
 import { formatBytes } from '../../common/units.ts';
 import { pace, requireRoomFor, restoreCopy, SUPERUSER } from './restore-copy.ts';
-import { chooseRestore } from './choose.ts';
+import { chooseLatest } from './choose.ts';
 import type { StoredBackup, StoredOptions } from '../stored.ts';
 import { mountPoints } from '../../system/mounts.ts';
 import { awaitScratch, markerOf } from './scratch.ts';
@@ -76,7 +76,7 @@ export function failureOf({ error, checks }: TestRecord): string | null {
  */
 export async function testRestore(control: Control, options: TestOptions): Promise<TestResult> {
   // The newest backup may be on a timeline that a restore in place has abandoned.
-  const chosen = await chooseRestore(control, options, { backup: options.backup ?? 'latest' });
+  const chosen = await chooseLatest(control, options, options.backup ?? 'latest');
   const { target } = chosen;
   const { info } = chosen.parts[0]!;
   const account = await postgresAccount();

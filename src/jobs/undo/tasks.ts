@@ -11,11 +11,16 @@ import { tellParent } from '../../system/job.ts';
 import { printable } from '../../system/printable.ts';
 import type { KnownCluster } from '../backup/messages.ts';
 import { stateOf } from '../backup/state.ts';
-import { openSelected, type StoredOptions } from '../stored.ts';
+import { type Selected, type StoredOptions } from '../stored.ts';
 import { lookFor } from './find.ts';
 import { narrow } from './narrow.ts';
 import { primaryOf } from './primary.ts';
 import { merge, plan, undo } from './undo.ts';
+import { inFirstRepository } from '../restore/choose-repository.ts';
+import { legFor, lineOf, unknownId } from '../../backup/mistakes/line.ts';
+import { parseId } from '../../backup/mistakes/id.ts';
+import { compareLsn } from '../../system/lsn.ts';
+import { withExactEnd } from '../../backup/archive/end.ts';
 
 /** The group of a cluster whose agents answer. */
 export interface Live {
@@ -42,7 +47,6 @@ async function perform(
     return { merge: await mergeScript(target, mistakesOf(task), signal) };
   }
   const isSearch = task.do === 'list' || task.do === 'find';
-  const { store, whose } = await openSelected(control, stored);
   const primary =
     live &&
     (await primaryOf(control, live.cluster, live.group).catch((error: unknown) => {
@@ -50,19 +54,34 @@ async function perform(
       throw error;
     }));
   const identifier = primary?.systemIdentifier ?? live?.systemIdentifier;
-  const own =
-    live && identifier && SystemFolder.of(store, live.cluster.name, live.group, identifier);
+  const ownIn =
+    live && identifier
+      ? ({ store }: Selected) => SystemFolder.of(store, live.cluster.name, live.group, identifier)
+      : undefined;
   // A repository that a person names may be that of another cluster, which can only be listed.
   const mayBeOther = task.do === 'list' && live?.systemIdentifier === undefined;
-  const system =
-    own && (!mayBeOther || (await own.labels()).length > 0)
-      ? own
-      : await chooseInSuccession(store, whose);
+  const search = { target: task.do === 'list' ? 'latest' : 'point', systemIn: ownIn } as const;
+  const { system, isOwn, isChoice } = await inFirstRepository(
+    control,
+    stored,
+    search,
+    async (selected, isOneOfSeveral) => {
+      const own = ownIn?.(selected);
+      const found =
+        own && (!mayBeOther || (await own.labels()).length > 0)
+          ? own
+          : await chooseInSuccession(selected.store, selected.whose);
+      if (isOneOfSeveral) await requireMistakes(found, idsOf(task));
+      return { system: found, isOwn: found === own, isChoice: isOneOfSeveral };
+    },
+  );
+  // An agent passes on the steps, but not the notes.
+  if (isChoice) progress.step(`read ${system.store.where}`);
   if (task.do === 'list') {
     progress.step('search the archived WAL');
     return listMistakes(
       system,
-      { ...task, flushed: system === own ? primary?.flushed : undefined },
+      { ...task, flushed: isOwn ? primary?.flushed : undefined },
       {
         signal,
         onProgress: (text) => progress.detail(text),
@@ -87,6 +106,24 @@ async function perform(
         })
       : { mistakes: [known], growth: 0 };
   return plan(control, scene, { mistakes: narrow(mistakes, tables), growth }, merges);
+}
+
+function idsOf(task: Extract<UndoTask, { do: 'list' | 'find' | 'plan' | 'undo' }>): string[] {
+  if (task.do === 'list') return [];
+  if (task.do === 'undo') return mistakesOf(task).map(({ id }) => id);
+  return [task.id, ...(task.do === 'plan' ? (task.more ?? []) : [])];
+}
+
+/** Throws unless the repository has a backup, and WAL that leads from it to these transactions. */
+async function requireMistakes(system: SystemFolder, ids: string[]): Promise<void> {
+  const line = await lineOf(system);
+  const positionOf = (id: string): bigint => parseId(id).lsn;
+  if (ids.length === 0) return;
+  const sorted = ids.toSorted((a, b) => compareLsn(positionOf(a), positionOf(b)));
+  const { info, chain } = await legFor(line, sorted);
+  // The chain ends with a whole segment, of which a repository that lags has only a part.
+  const last = sorted.at(-1)!;
+  if ((await withExactEnd(system, info, chain)).end <= positionOf(last)) throw unknownId(last);
 }
 
 /** Progress and errors contain users' names, and reach terminals and the events. */

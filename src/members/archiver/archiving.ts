@@ -4,17 +4,20 @@
  */
 import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
 import type { ErrorReport } from '../../system/errors.ts';
-import { ARCHIVE_SLOT } from '../../model/backups.ts';
+import { archiveSlot } from '../../model/backups.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import type { ArchiveProgress, ArchiveReport } from '../../model/report.ts';
 import type { Account, GroupSpec } from '../../model/spec.ts';
 import type { EventDraft } from '../../system/event.ts';
 import type { ArchiverFile, ArchiverStatus } from '../../contract/backups.ts';
+import { archiversOf, repositoriesOf } from '../../model/repositories.ts';
 
 export interface ArchiverInput {
   cluster: string;
   clusterId: string;
   host: string;
+  /** Which of the group's archivers is meant. Default: 0. */
+  index?: number;
   record: GroupRecord | undefined;
   spec: GroupSpec | undefined;
   account: Account;
@@ -27,13 +30,17 @@ export function archiverFile({
   cluster,
   clusterId,
   host,
+  index = 0,
   record,
   spec,
   account,
   ca,
 }: ArchiverInput): ArchiverFile | null {
-  const archive = record?.archive;
+  const archive = archiversOf(record)[index];
   if (record === undefined || archive?.host !== host) return null;
+  const settings = repositoriesOf(spec).find((one) => one.archive.to === archive.to)?.archive;
+  // The record follows the manifest a moment later. Without its settings, an archiver would lack its key.
+  if (spec !== undefined && settings === undefined) return null;
   const remoteTls = remoteTlsOf(serverTls(spec?.settings ?? {}), ca);
   return {
     cluster,
@@ -42,14 +49,14 @@ export function archiverFile({
     epoch: archive.epoch,
     to: archive.to,
     make: !archive.begun,
-    flushMs: spec?.archive?.flushMs ?? 1_000,
-    ...(spec?.archive?.packing && { packing: spec.archive.packing }),
+    flushMs: settings?.flushMs ?? 1_000,
+    ...(settings?.packing && { packing: settings.packing }),
     account,
     ...(remoteTls && { remoteTls }),
     ...(archive.successions && { successions: archive.successions }),
     sources: archive.sources.map((source) => ({
       ...source,
-      slot: record.members[source.member]?.role === 'logger' ? null : ARCHIVE_SLOT,
+      slot: record.members[source.member]?.role === 'logger' ? null : archiveSlot(index),
     })),
   };
 }

@@ -20,6 +20,8 @@ import { Supervised } from '../supervised.ts';
 
 export interface ArchiverRunnerOptions {
   group: string;
+  /** Which of the group's archivers this is. Default: 0. */
+  index?: number;
   host: string;
   /** The archiver's own folder in archivesDir(). */
   dir: string;
@@ -81,8 +83,8 @@ export class ArchiverRunner {
   /** @returns null if this host has no archiver of the group any more */
   report(): ArchiveReport | null {
     if (this.#gone) return null;
-    const { group, host } = this.#options;
-    return reportOf({
+    const { group, index, host } = this.#options;
+    const report = reportOf({
       group,
       host,
       epoch: this.#wanted?.epoch ?? 0,
@@ -91,6 +93,7 @@ export class ArchiverRunner {
       error: this.#error,
       now: Date.now(),
     });
+    return index ? { ...report, index } : report;
   }
 
   outdated(): string | null {

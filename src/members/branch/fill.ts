@@ -19,6 +19,7 @@ import { canClone, copyOf, type CopySource } from '../postgres/copy-of.ts';
 import { describeCopy } from '../postgres/steps/attach-copy.ts';
 import type { BranchContext, OnStep } from './context.ts';
 import { startJob } from '../../jobs/start.ts';
+import { choiceOf, repositoriesOf } from '../../model/repositories.ts';
 
 /** Longer than the pause between two flushes of an archive in S3. */
 const ARCHIVED_MS = 20_000;
@@ -144,13 +145,16 @@ export async function fill(
     systemIdentifier: source.record.systemIdentifier,
     madeAt: new Date().toISOString(),
   };
-  const restore = async (target: string): Promise<Filled> => {
+  /** @param places the repositories that may be used; by default all */
+  const restore = async (target: string, places?: string[]): Promise<Filled> => {
+    const among = choiceOf(source.spec).among?.filter((one) => places?.includes(one.to) ?? true);
     const { to, packing } = source.spec.archive!;
     await volume.createMember(copy.place.dir, marker);
     const job = {
       home: context.home,
       repository: to,
       keyFile: packing?.keyFile ?? undefined,
+      ...(among && { among }),
       cluster: `${context.cluster}-${file.group}-${source.record.systemIdentifier}`,
       target,
       engine: engineOf(context.documents().document.spec, source.record),
@@ -166,7 +170,8 @@ export async function fill(
   if (prefersBackup(file, source)) {
     onStep('wait until the last commits are archived');
     try {
-      if (await isArchived(context, file.group, server, signal)) return await restore('latest');
+      const places = await awaitArchived(context, file.group, server, signal);
+      if (places.length > 0) return await restore('latest', places);
     } catch (error) {
       if (!hasCode(error, 'no-such-backup')) throw error;
       await copy.remove(volume);
@@ -185,22 +190,24 @@ export async function fill(
   return { ...copied, source: server.member };
 }
 
-/** Waits until the archive has what the primary has flushed by now. False if that takes long. */
-async function isArchived(
+/** Waits until repositories have what the primary has flushed by now, and names them. None if that takes long. */
+async function awaitArchived(
   context: BranchContext,
   group: string,
   primary: CopySource,
   signal: AbortSignal,
-): Promise<boolean> {
+): Promise<string[]> {
   const sql = primary.connect();
   const [now] = await sql
     .query<{ lsn: string }>('select pg_current_wal_flush_lsn()::text as lsn')
     .finally(() => sql.close());
   for (const end = performance.now() + ARCHIVED_MS; performance.now() < end;) {
-    const archive = context.status()?.groups.find(({ name }) => name === group)?.archive;
-    if (archive?.lsn != null && parseLsn(archive.lsn) >= parseLsn(now!.lsn)) return true;
+    const places = repositoriesOf(context.status()?.groups.find(({ name }) => name === group))
+      .filter(({ archive: { lsn } }) => lsn !== null && parseLsn(lsn) >= parseLsn(now!.lsn))
+      .map(({ archive }) => archive.to);
+    if (places.length > 0) return places;
     await sleep(100, signal);
     signal.throwIfAborted();
   }
-  return false;
+  return [];
 }

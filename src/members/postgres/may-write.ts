@@ -1,6 +1,6 @@
 /** Whether a member's server may start and accept writes, and what becomes of one that may not. */
 import { PROMOTING } from '../../decide/group/goals.ts';
-import { ARCHIVE_SLOT } from '../../model/backups.ts';
+import { isArchiveSlot } from '../../model/backups.ts';
 import type { Goal } from '../../model/record.ts';
 import type { LeaseGrant } from '../../model/report.ts';
 import { traitsOf } from '../../model/storage.ts';
@@ -33,7 +33,7 @@ export function needsLease({ environment, observation, orders, place }: Writer):
   if (!traitsOf(place).needsLease || orders.spec.withoutMajority === 'run') return false;
   if (orders.rivals?.exist !== false) return true;
   // The record that a new agent has stored may be from before a member was added.
-  return !environment.current() && observation?.slots.some((one) => one !== ARCHIVE_SLOT) === true;
+  return !environment.current() && observation?.slots.some((one) => !isArchiveSlot(one)) === true;
 }
 
 /** Whether another member could be promoted while this member's agent is down. */

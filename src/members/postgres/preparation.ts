@@ -15,6 +15,7 @@ import type { Member } from './member.ts';
 import type { PreparationJob } from '../../jobs/restore/prepare.ts';
 import { refuseLaterWrites, systemToPrepare } from './rollback.ts';
 import { upgradeInto } from './upgrade.ts';
+import { isArchiveSlot } from '../../model/backups.ts';
 
 /** The pause after folders could not be deleted. */
 const RETRY_MS = 5_000;
@@ -214,16 +215,23 @@ export class Preparation {
       timeline,
       ...(await systemToPrepare(this.#member)),
       secrets,
+      archiveSlots: ('slots' in orders.goal ? (orders.goal.slots ?? []) : []).filter(isArchiveSlot),
     };
     const made = await environment.machine.prepareRestore(job, attempt.aborter.signal, (news) =>
       this.#tell(attempt, news),
     );
-    const { backup, subscriptions } = attempt.report.prepared ?? made;
+    const { backup, subscriptions, repository } = attempt.report.prepared ?? made;
     attempt.secrets = secrets;
     this.#tell(attempt, {
       doing: 'wait for the switch',
       detail: '',
-      prepared: { ...made, backup, subscriptions, suffix: attempt.suffix },
+      prepared: {
+        ...made,
+        backup,
+        subscriptions,
+        ...(repository !== undefined && { repository }),
+        suffix: attempt.suffix,
+      },
     });
   }
 }

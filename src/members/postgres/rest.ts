@@ -1,5 +1,5 @@
 /** How often an agent polls a member that has reached its goal. Pure. */
-import { ARCHIVE_SLOT } from '../../model/backups.ts';
+import { isArchiveSlot } from '../../model/backups.ts';
 import { HEARD_MS } from '../../decide/group/promotion.ts';
 import { countsForCommits } from '../../decide/group/quorum.ts';
 import type { Goal } from '../../model/record.ts';
@@ -28,7 +28,7 @@ export function restAsPrimary(
   followers: number,
   changedFor: number,
 ): number {
-  const awaited = goal.slots.filter((slot) => slot !== ARCHIVE_SLOT).length;
+  const awaited = goal.slots.filter((slot) => !isArchiveSlot(slot)).length;
   return followers < awaited || changedFor < CONFIRMING_MS ? EXPECTING_MS : IDLE_MS;
 }
 

@@ -4,24 +4,36 @@ import type { ArchiveReport } from '../../model/report.ts';
 import { restorability } from '../../model/restorable.ts';
 import type { MetricFacts } from './facts.ts';
 import { family, OF_HOST, position, seconds, timestamp, type Series } from './family.ts';
+import { archiversOf, repositoriesOf } from '../../model/repositories.ts';
 
 const TASKS: BackupTask[] = ['backup', 'test', 'prune', 'look'];
 
-const OF_GROUP = { ...OF_HOST, group: ({ group }: { group: string }): string => group };
+/** `repository` is undefined if the group has only one. */
+type Archive = ArchiveReport & { to: string; repository: string | undefined };
+type Labelled = Pick<Archive, 'group' | 'repository'>;
+
+const OF_GROUP = {
+  ...OF_HOST,
+  group: ({ group }: Labelled): string => group,
+  repository: ({ repository }: Labelled): string | undefined => repository,
+};
 
 /** An archiver that is being replaced still reports, but no longer about the present archive. */
-const archivesOf = ({ archives, groups, host }: MetricFacts): ArchiveReport[] =>
-  archives.filter(({ group, epoch }) => {
-    const assigned = groups.find(({ spec }) => spec.name === group)?.record.archive;
-    return assigned?.host === host && assigned.epoch === epoch;
+const archivesOf = ({ archives, groups, host }: MetricFacts): Archive[] =>
+  archives.flatMap((report) => {
+    const group = groups.find(({ spec }) => spec.name === report.group);
+    const assigned = archiversOf(group?.record)[report.index ?? 0];
+    if (assigned?.host !== host || assigned.epoch !== report.epoch) return [];
+    const { to } = assigned;
+    const isOneOfSeveral = archiversOf(group?.record).filter((one) => one.host !== null).length > 1;
+    return { ...report, to, repository: isOneOfSeveral ? to : undefined };
   });
 
-const backupsOf = (
-  facts: MetricFacts,
-): (BackupStatus & { group: string; archive: ArchiveReport })[] =>
-  archivesOf(facts).flatMap((archive) =>
-    archive.backups ? { ...archive.backups, group: archive.group, archive } : [],
-  );
+const backupsOf = (facts: MetricFacts): (BackupStatus & Labelled & { archive: Archive })[] =>
+  archivesOf(facts).flatMap((archive) => {
+    const { backups, group, repository } = archive;
+    return backups ? { ...backups, group, repository, archive } : [];
+  });
 
 export const ARCHIVE_SERIES: Series[] = [
   ...family(archivesOf, OF_GROUP, {
@@ -39,8 +51,10 @@ export const ARCHIVE_SERIES: Series[] = [
     ],
     pgorbit_archive_lag_bytes: [
       "The primary's WAL that is not archived. Needs a leading agent.",
-      ({ group }, { status }) =>
-        status?.groups.find(({ name }) => name === group)?.archive?.lagBytes,
+      ({ group, to }, { status }) =>
+        repositoriesOf(status?.groups.find(({ name }) => name === group)).find(
+          ({ archive }) => archive.to === to,
+        )?.archive.lagBytes,
     ],
     pgorbit_archive_gap: [
       '1 if WAL is missing since the last backup.',

@@ -20,17 +20,23 @@ export interface Series {
 
 /**
  * Defines series that have one sample for each subject, such as each member.
+ * @param labels one without a value is left out
  * @param rows the help text of each series, and how to read its value
  */
 export function family<Subject>(
   subjectsOf: (facts: MetricFacts) => readonly Subject[],
-  labels: Record<string, (subject: Subject, facts: MetricFacts) => string>,
+  labels: Record<string, (subject: Subject, facts: MetricFacts) => string | undefined>,
   rows: Record<string, [help: string, read: (subject: Subject, facts: MetricFacts) => Value]>,
 ): Series[] {
   const labelled = new WeakMap<MetricFacts, [Subject, Sample['labels']][]>();
   const label = (subject: Subject, facts: MetricFacts): [Subject, Sample['labels']] => [
     subject,
-    Object.fromEntries(Object.entries(labels).map(([name, of]) => [name, of(subject, facts)])),
+    Object.fromEntries(
+      Object.entries(labels).flatMap(([name, of]) => {
+        const value = of(subject, facts);
+        return value === undefined ? [] : [[name, value]];
+      }),
+    ),
   ];
   return Object.entries(rows).map(([name, [help, read]]) => ({
     name,

@@ -84,6 +84,18 @@ describe('a host in touch', () => {
     expect((await namesOf(facts)).filter((name) => name.startsWith('patroni_'))).toEqual([]);
   });
 
+  it('names the repository if the group has several', async () => {
+    const world = new World();
+    const first = world.record.archive!;
+    world.record.otherArchives = [{ ...first, to: '/far', epoch: 2 }];
+    const facts = world.facts('h3');
+    const failing = { ...facts.archives[0]!, index: 1, epoch: 2, state: 'waiting' } as const;
+    expect(await valuesOf({ ...facts, archives: [...facts.archives, failing] })).toMatchObject({
+      [`pgorbit_archive_streaming{repository="${first.to}"}`]: 1,
+      'pgorbit_archive_streaming{repository="/far"}': 0,
+    });
+  });
+
   it('repeats only the series of the cluster and its groups', async () => {
     const pages = await Promise.all(
       fullWorld()

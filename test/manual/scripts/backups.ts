@@ -31,6 +31,10 @@ export const sitting: Sitting = {
           addTo: ['shop.yaml'],
           after: `pgorbit up shop.yaml; eventually 'pgorbit backup verify'`,
         },
+        {
+          at: 's3://backups/shop',
+          skip: 'The lab has no bucket. A tour has a folder and a bucket.',
+        },
         { at: 'pgorbit backup', into: 'between_jobs' },
         { at: 'backup rm', into: 'between_jobs' },
       ],

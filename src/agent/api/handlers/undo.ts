@@ -6,6 +6,7 @@ import type { Agent } from '../../agent.ts';
 import { begunBy, type CallContext } from '../../rpc/server.ts';
 import { knownCluster } from '../backups.ts';
 import type { Handlers } from '../handler.ts';
+import { choiceOf, hasSeveral } from '../../../model/repositories.ts';
 
 async function begin(
   agent: Agent,
@@ -14,7 +15,8 @@ async function begin(
 ): Promise<{ id: string }> {
   const known = await knownCluster(agent, context);
   if (isWriting(task)) refuseUndo(known.status, group);
-  const { archive } = groupAmong(Object.values(known.document.spec.groups), group);
+  const spec = groupAmong(Object.values(known.document.spec.groups), group);
+  const { archive } = spec;
   if (archive === null) throw withoutArchive(group);
   const job = {
     ...known,
@@ -22,7 +24,9 @@ async function begin(
     task,
     host: agent.config.host,
     systemIdentifier: agent.view.groups.get(group)?.record.systemIdentifier ?? undefined,
-    stored: { group, repo: archive.to, keyFile: archive.packing?.keyFile ?? undefined },
+    stored: hasSeveral(spec)
+      ? { group, ...choiceOf(spec) }
+      : { group, repo: archive.to, keyFile: archive.packing?.keyFile ?? undefined },
   };
   return { id: agent.services.undo.begin(job, begunBy(context)) };
 }

@@ -149,6 +149,7 @@ export class Scene {
   /** Takes the place of `shares`. */
   usage: GroupUsage | null = null;
   archive: ArchiveReport | null = null;
+  otherArchives: (ArchiveReport | null)[] = [];
   site: DecisionInput['site'] = null;
   /** What runs outside the group, apart from the hand-over in `site`. */
   stores: Partial<Stores> = {};
@@ -213,6 +214,7 @@ export class Scene {
       addresses: { h1: '127.0.0.1' },
       usage: this.usage ?? usageWith(this.shares, this.record),
       archive: this.archive,
+      otherArchives: this.otherArchives,
       site: this.site,
       stopping: this.stopping,
       running: this.operations(),

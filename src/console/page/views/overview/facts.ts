@@ -85,8 +85,9 @@ function zoneLoss({ zones: outlook }: GroupStatus): Fact | null {
 
 function restorable(live: Live, group: GroupStatus, now: number): Fact {
   const fact = { label: t().restorable, href: groupLink(group.name, 'storage') };
-  const archives = neededWith(live, group).map(({ archive }) => archive);
-  const verdict = restorability(archives, group.backups);
+  const sound = group.repositories?.find((one) => one.restorable === true);
+  const archives = (sound ? [sound] : neededWith(live, group)).map(({ archive }) => archive);
+  const verdict = restorability(archives, (sound ?? group).backups);
   if (verdict.restorable !== true)
     return {
       ...fact,

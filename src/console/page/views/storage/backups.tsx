@@ -43,9 +43,12 @@ export function NoArchive({ group }: { group: string }): JSX.Element {
 export function Archive({
   archive,
   spans,
+  backups,
 }: {
   archive: ArchiveStatus;
   spans: readonly Span[] | null;
+  /** For a repository whose backups the page does not list. */
+  backups?: BackupStatus | undefined;
 }): JSX.Element {
   const { state, host, source, lsn, timeline, lagMs, lagBytes, gap, error } = archive;
   const holes = rangesOf(spans ?? []).filter(({ obstacle }) => obstacle === 'gap');
@@ -60,9 +63,13 @@ export function Archive({
   return (
     <Section title={t().archive} note={<code>{archive.to}</code>}>
       {error && <Failure error={error} />}
+      {backups?.errors.map((one) => (
+        <Failure key={one.task} error={one.error} />
+      ))}
       <Facts
         rows={[
           [t().state, <Aged>{condition}</Aged>],
+          [t().backups, backups !== undefined && (backups.last?.label ?? t().none)],
           [t().behind, <Aged>{`${duration(lagMs)} · ${bytes(lagBytes)}`}</Aged>],
           [
             t().upTo,

@@ -125,6 +125,9 @@ function Storage({ live, group }: ViewProps): JSX.Element {
       ) : (
         <Archive archive={archive} spans={backups && !backups.isSharded ? spans : null} />
       )}
+      {group.repositories?.slice(1).map((one) => (
+        <Archive key={one.archive.to} archive={one.archive} spans={null} backups={one.backups} />
+      ))}
       {volumes.map((volume) => (
         <Volume key={volume.name} volume={volume} members={members} />
       ))}

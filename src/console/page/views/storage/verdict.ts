@@ -5,6 +5,7 @@ import { rangesOf, type Backups } from '../../../api/storage.ts';
 import type { Level } from '../../common/marks.tsx';
 import { duration, moment } from '../../format.ts';
 import { t } from './texts.ts';
+import { repositoriesOf } from '../../../../model/repositories.ts';
 
 export interface Verdict {
   level: Level;
@@ -13,7 +14,7 @@ export interface Verdict {
 }
 
 interface Facts {
-  group: Pick<GroupStatus, 'archive' | 'backups'>;
+  group: Pick<GroupStatus, 'archive' | 'backups' | 'repositories'>;
   volumes: readonly VolumeStatus[];
   /** `failed` if the repository could not be read. */
   backups: Backups | 'failed' | null;
@@ -26,17 +27,19 @@ interface Facts {
 /** The worst news comes first. What can still be restored then moves to the second line. */
 export function verdictOf(facts: Facts): Verdict {
   const base = restorable(facts);
-  const { archive, backups: schedule } = facts.group;
+  const { archive } = facts.group;
+  const all = repositoriesOf(facts.group);
   const window = typeof facts.backups === 'object' ? facts.backups?.window : undefined;
   const volume = facts.volumes.find(({ warning }) => warning !== null);
   const trouble = [
-    archive !== null &&
-      !['streaming', 'starting', 'unknown'].includes(archive.state) &&
+    all.some((one) => !['streaming', 'starting', 'unknown'].includes(one.archive.state)) &&
       t().notArchiving,
-    window?.test?.failure != null && t().testFailed,
+    (window?.test?.failure != null ||
+      all.slice(1).some((one) => one.backups?.test?.failure != null)) &&
+      t().testFailed,
     (window?.damaged.length ?? 0) > 0 && t().someDamaged,
-    schedule?.overdue === true && t().isOverdue,
-    (schedule?.errors.length ?? 0) > 0 && t().taskFailed,
+    all.some(({ backups }) => backups?.overdue === true) && t().isOverdue,
+    all.some(({ backups }) => (backups?.errors.length ?? 0) > 0) && t().taskFailed,
     volume !== undefined && t().volumeWarns(volume.name),
   ].find((one) => one !== false);
   if (trouble === undefined && base.level === 'ok' && archive?.state === 'unknown')
