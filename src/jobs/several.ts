@@ -8,7 +8,7 @@ import { hasCode, PgorbitError } from '../system/errors.ts';
 import { repositoryOf, type RepositoryOptions } from './repository.ts';
 
 /** How long a repository may take to open after another one was read. S3 would retry for a minute. */
-const PATIENCE_MS = 10_000;
+const OPEN_TIMEOUT_MS = 10_000;
 
 /** The options that concern this one of several repositories. */
 function optionsFor({ to, keyFile }: NamedRepository, given: RepositoryOptions): RepositoryOptions {
@@ -33,7 +33,7 @@ export async function readEach<T>(
   let timer: NodeJS.Timeout | undefined;
   let beginWait = (): void => {};
   const late = new Promise<null>((resolve) => {
-    beginWait = () => void (timer ??= setTimeout(() => resolve(null), PATIENCE_MS));
+    beginWait = () => void (timer ??= setTimeout(() => resolve(null), OPEN_TIMEOUT_MS));
   });
   if (hasOther) beginWait();
   const outcomes = await Promise.allSettled(
@@ -47,7 +47,10 @@ export async function readEach<T>(
       });
       if (store === null) {
         cut.abort();
-        throw new PgorbitError('timed-out', `it has not answered within ${PATIENCE_MS / 1000} s`);
+        throw new PgorbitError(
+          'timed-out',
+          `it has not answered within ${OPEN_TIMEOUT_MS / 1000} s`,
+        );
       }
       const result = await read(store);
       beginWait();
