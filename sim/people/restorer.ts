@@ -1,16 +1,22 @@
 /**
- * Simulates an administrator who restores the group in place, undoes that, and discards the kept
- * data. The command may die at any time. A group that is left without data is restored again.
+ * Simulates an administrator who restores the group in place, with or without --delta, undoes that,
+ * and discards the kept data.
+ * The command may die at any time. A group that is left without data is restored again.
  */
 import type { RestoreAction } from '../../src/model/restore.ts';
 import type { Prng } from '../kernel/prng.ts';
 import type { World } from '../world/world.ts';
 
 const LOOK_MS = 200;
-const BEGIN: RestoreAction = {
-  do: 'begin',
-  source: { kind: 'backup', repository: '/b', backup: 'latest', target: 'x', options: {} },
-};
+const source = {
+  kind: 'backup',
+  repository: '/b',
+  backup: 'latest',
+  target: 'x',
+  options: {},
+} as const;
+const BEGIN: RestoreAction = { do: 'begin', source };
+const DELTA: RestoreAction = { do: 'begin', source: { ...source, delta: true } };
 
 export function startRestorer(world: World, random: Prng): void {
   const { clock, group } = world;
@@ -35,7 +41,8 @@ export function startRestorer(world: World, random: Prng): void {
     awaited = random.chance(0.9);
     ask(
       random.weighted<RestoreAction>([
-        [6, BEGIN],
+        [4, BEGIN],
+        [3, DELTA],
         [2, { do: 'undo' }],
         [1, { do: 'cancel', id }],
         [1, { do: 'discard' }],

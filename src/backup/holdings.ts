@@ -105,10 +105,31 @@ export function startOf(name: string, segmentSize: number): WalPoint | null {
   return id === null ? null : { timeline: id.timeline, lsn: id.start };
 }
 
-/** Labels of the backups that only `pgorbit backup unpin` lets go. */
-export async function readPins(system: SystemFolder): Promise<Set<string>> {
-  return new Set((await system.store.list(system.key('pins'))).map(({ key }) => nameOf(key)));
+/** The pin of a delta restore is `pins/LABEL.restore-ID`. It also keeps all archived WAL. */
+export const RESTORE_PIN = '.restore-';
+/** A restore whose host is lost can't remove its pin, which must not fill the repository. */
+const RESTORE_PIN_MS = 7 * 86_400_000;
+
+export interface Pin {
+  key: string;
+  label: string;
+  /** The id of the restore that has made it; null for a person's. */
+  restore: string | null;
 }
+
+/** The pins that are in force. */
+export async function listPins(system: SystemFolder): Promise<Pin[]> {
+  return (await system.store.list(system.key('pins'))).flatMap(({ key, modifiedMs }) => {
+    const [label = '', restore = null] = nameOf(key).split(RESTORE_PIN);
+    return restore !== null && Date.now() - modifiedMs > RESTORE_PIN_MS
+      ? []
+      : { key, label, restore };
+  });
+}
+
+/** Labels of the backups that are pinned. */
+export const readPins = async (system: SystemFolder): Promise<Set<string>> =>
+  new Set((await listPins(system)).map(({ label }) => label));
 
 const PRUNED_FILE = 'pruned.json';
 

@@ -1,10 +1,11 @@
-import { writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { cleanUpIn, errorOf, smallDisk } from '../system/testing/fixtures.ts';
-import { readHorizon } from './holdings.ts';
+import { readHorizon, readPins } from './holdings.ts';
 import { encodeInfo } from './info.ts';
-import { pruneBackups } from './remove.ts';
+import { pruneBackups, removeRestorePins, setPinned } from './remove.ts';
 import { openRepository, SystemFolder } from './repository.ts';
 import { described } from './testing/described.ts';
 import { TestS3 } from './testing/s3-server.ts';
@@ -59,4 +60,36 @@ it('a full bucket is pruned, unless another process holds the lock', async () =>
     names.slice(2),
   ]);
   expect(await readHorizon(system)).toEqual(new Map([[1, 0x300000n]]));
+});
+
+it("the pin of a restore keeps the WAL too, expires, and is apart from a person's", async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'pgorbit-pins-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const store = await openRepository(folder, { make: true });
+  const system = SystemFolder.of(store, 'shop', 'main', '7');
+  const infos = [1, 3].map((n) =>
+    described(n * 1000, { startLsn: `0/${n}00028`, stopLsn: `0/${n}00100` }),
+  );
+  for (const info of infos)
+    await store.put(system.key('backups', info.label, 'backup.json'), encodeInfo(info));
+  const names = [1, 2, 3].map((n) => `00000001000000000000000${n}`);
+  for (const name of names) await store.put(system.key('wal', name), Buffer.from('WAL'));
+  const { label } = infos[0]!;
+
+  await setPinned(system, label, true, 'a');
+  expect(await pruneBackups(system, 1)).toMatchObject({ backups: [], segments: [] });
+  expect(await setPinned(system, label, true)).toBe(true);
+  await removeRestorePins(system, 'a');
+  expect(await readPins(system)).toEqual(new Set([label]));
+  await setPinned(system, label, true, 'b');
+  await setPinned(system, label, false);
+  expect(await readPins(system)).toEqual(new Set());
+
+  await setPinned(system, label, true, 'c');
+  const old = new Date(Date.now() - 8 * 86_400_000);
+  utimesSync(system.path('pins', `${label}.restore-c`), old, old);
+  expect(await pruneBackups(system, 1)).toMatchObject({
+    backups: [label],
+    segments: names.slice(0, 2),
+  });
 });

@@ -8,11 +8,13 @@ import {
   type Datanode,
   incompleteAmong,
   isWhole,
+  listPins,
   readDatanodes,
   readDescriptions,
   readHorizon,
   readPins,
   readTimelines,
+  RESTORE_PIN,
   startOf,
   writeHorizon,
 } from './holdings.ts';
@@ -178,28 +180,35 @@ async function removeParts(
 /**
  * Pins a backup, or lets it go. Returns false if that changes nothing. Throws PgorbitError
  * `no-such-backup`, and `locked` while backups are being removed.
+ * @param restore the id of the delta restore for which it is pinned
  */
 export async function setPinned(
   system: SystemFolder,
   label: string,
   pinned: boolean,
+  restore: string | null = null,
 ): Promise<boolean> {
   const held = await lockPins(system, 'the pinning of a backup', !pinned);
   try {
-    if ((await readPins(system)).has(label) === pinned) {
-      await requireBackup(system, label);
-      return false;
+    const pins = (await listPins(system)).filter((pin) => pin.label === label);
+    if (!pinned && pins.length > 0) {
+      for (const { key } of pins) await system.store.delete(key);
+      return true;
     }
-    const key = system.key('pins', label);
-    if (!pinned) await system.store.delete(key);
-    else {
-      await requireBackup(system, label);
-      await system.store.put(key, Buffer.from(`${new Date().toISOString()}\n`));
-    }
+    await requireBackup(system, label);
+    if (!pinned || pins.some((pin) => pin.restore === restore)) return false;
+    const key = system.key('pins', restore === null ? label : `${label}${RESTORE_PIN}${restore}`);
+    await system.store.put(key, Buffer.from(`${new Date().toISOString()}\n`));
     return true;
   } finally {
     await held.release();
   }
+}
+
+/** Removes the pins of the restore with this id. Those of people stay. */
+export async function removeRestorePins(system: SystemFolder, id: string): Promise<void> {
+  for (const { key, restore } of await listPins(system))
+    if (restore === id) await system.store.delete(key);
 }
 
 async function readLines(
@@ -270,6 +279,7 @@ class Removal {
   /** The horizon is recorded first, so that nobody takes the missing segments for damage. */
   async wal(infos: readonly BackupInfo[], isUnneeded: Pruning['isUnneeded']): Promise<string[]> {
     const system = this.#system;
+    if ((await listPins(system)).some(({ restore }) => restore !== null)) return [];
     const names: string[] = [];
     for await (const name of system.store.names(system.key('wal')))
       if (isUnneeded(name)) names.push(name);

@@ -18,7 +18,7 @@ import type { Moment } from './restore/abandoned.ts';
 import { StoredFiles } from './stored-files.ts';
 import { sumOf, sumOfPieces } from './sums.ts';
 import type { BackupInfo } from '../contract/backups.ts';
-import { isFileOf } from './database-files.ts';
+import { isLeftOut, type LeftOut } from './database-files.ts';
 
 export interface StoredProblem {
   /** The full path of the file. */
@@ -44,11 +44,9 @@ export interface Verdict {
   problems: StoredProblem[];
 }
 
-export interface VerifyOptions {
+export interface VerifyOptions extends LeftOut {
   /** Selects the timeline whose WAL is checked. Default: the present one. */
   moment?: Moment;
-  /** The OIDs of the databases whose files are left out. */
-  omitted?: readonly number[] | undefined;
   signal?: AbortSignal;
   /** Called with the number of bytes read so far, and the total. */
   onProgress?: (done: number, total: number) => void;
@@ -201,7 +199,7 @@ export async function checkData(
     );
   const reading = {
     ...options,
-    skip: (path: string) => isFileOf(options.omitted, path),
+    skip: (path: string) => isLeftOut(options, path),
     ...(info.kind === 'incremental' && { starts: HEADERS }),
   };
   const differences =

@@ -44,6 +44,7 @@ const FEATURES = {
   'always-triggers': '0.5.0',
   'held-workers': '0.5.0',
   'wal-disk': '0.5.0',
+  'delta-restore': '0.5.0',
   compaction: '0.5.0',
   zones: '0.5.0',
   'notify-ca': '0.5.0',

@@ -7,6 +7,7 @@ import { readLockOuts } from './backup/lock-outs.ts';
 import type { ScheduleOrders } from './backup/messages.ts';
 import { Scheduler } from './backup/scheduler.ts';
 import { restoreBranch } from './restore/branch.ts';
+import { deltaRestore } from './restore/delta.ts';
 import { prepareData } from './restore/prepare.ts';
 import type { UndoJob } from './undo/tasks.ts';
 
@@ -24,6 +25,7 @@ const JOBS = {
   schedule,
   lockOuts: readLockOuts,
   prepare: prepareData,
+  delta: deltaRestore,
   branch: restoreBranch,
   // The scheduler runs all the time, and need not hold this code.
   undo: async (control: Control, job: UndoJob) =>

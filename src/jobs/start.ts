@@ -3,6 +3,7 @@ import type { LockOut } from '../model/lock-out.ts';
 import { runJob, type Job } from '../system/job.ts';
 import type { ScheduleNews } from './backup/messages.ts';
 import type { Jobs, Order } from './main.ts';
+import type { DeltaJob } from './restore/delta.ts';
 import type { PreparationJob } from './restore/prepare.ts';
 
 interface Progress {
@@ -18,6 +19,7 @@ interface News {
 
 const NAMES: Partial<Record<keyof Jobs, string>> = {
   prepare: 'the process of the restore',
+  delta: 'the process of the restore',
   branch: 'the process of the restore',
   undo: 'the process of the undo',
 };
@@ -44,3 +46,9 @@ export const prepareRestore = (
   signal: AbortSignal,
   onProgress: (news: Progress) => void,
 ): ReturnType<Jobs['prepare']> => startJob('prepare', job, signal, onProgress).result;
+
+export const deltaRestore = (
+  job: DeltaJob,
+  signal: AbortSignal,
+  onProgress?: (news: Progress) => void,
+): ReturnType<Jobs['delta']> => startJob('delta', job, signal, onProgress).result;

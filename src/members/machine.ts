@@ -79,7 +79,7 @@ import {
   writePromotionAsked,
   writeRuntime,
 } from './postgres/runtime.ts';
-import { prepareRestore } from '../jobs/start.ts';
+import { deltaRestore, prepareRestore } from '../jobs/start.ts';
 import { makeLoggerSlot } from './postgres/slots.ts';
 import { UPGRADES } from './postgres/upgrade-process.ts';
 import type { Marker, PromiseFile, Runtime, LockOwner } from '../contract/member-files.ts';
@@ -253,6 +253,7 @@ export const MACHINE = {
     fence(dataDir, await findCgroup(cgroup)),
 
   prepareRestore,
+  deltaRestore,
   upgrades: UPGRADES,
   ...ROLLBACK,
   afterUpgrade,

@@ -2,6 +2,7 @@
  * Imports all modules that define tasks (system/account.ts). A test checks that none is missing.
  */
 import '../backup/copy/promote.ts';
+import '../backup/restore/delta-tasks.ts';
 import '../backup/restore/fork.ts';
 import '../backup/restore/straighten.ts';
 import '../engine/builds/locales.ts';

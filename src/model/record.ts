@@ -250,6 +250,8 @@ const memberRecord = object({
   replaced: optional(list(replacedData)),
   /** Present once the member was asked to prepare a restore, which may have left a folder. */
   hasPrepared: flag,
+  /** A delta restore has given up the data up to this incarnation, so a copy may take their place. */
+  givenUp: optional(number),
   /**
    * Present once the member was found with WAL that the group lacks. Its data up to `incarnation`
    * are then never deleted by a reinitialization. `number` counts such findings in the group.
@@ -379,6 +381,8 @@ export const operationResult = object({
   error: optional(errorReport),
   /** What an upgrade or its rehearsal has found. */
   upgrade: optional(upgradedData),
+  /** The subscriptions that a delta restore has disabled. */
+  subscriptions: optional(texts),
 });
 export type OperationResult = TypeOf<typeof operationResult>;
 

@@ -206,6 +206,7 @@ export const restoreAction = z.discriminatedUnion('do', [
       target: name,
       timeline: z.int().min(1).exactOptional(),
       jobs: z.int().min(1).exactOptional(),
+      delta: z.literal(true).exactOptional().describe('overwrite the present data'),
       options: z.record(name, z.string().max(4096)),
     }),
   }),

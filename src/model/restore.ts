@@ -38,6 +38,8 @@ const restoreSource = variants({
     target: text,
     timeline: optional(number),
     jobs: optional(number),
+    /** Present if the member's own data are overwritten, in the step `switch`. */
+    delta: flag,
     /** How to open the repository: the fields of `RepositoryOptions`, none of which is secret. */
     options: map(text),
   },
@@ -51,8 +53,15 @@ const restoreSource = variants({
   upgrade: { engine: engineSpec, rehearse: flag, jobs: optional(number) },
 });
 export type RestoreSource = TypeOf<typeof restoreSource>;
+export type BackupSource = Extract<RestoreSource, { kind: 'backup' }>;
 
-/** Data beside a member's folder that were shut down cleanly, on a timeline of their own. */
+export const isDelta = (source: RestoreSource): source is BackupSource & { delta: true } =>
+  source.kind === 'backup' && source.delta === true;
+
+/**
+ * Data beside a member's folder that were shut down cleanly, on a timeline of their own. For a delta
+ * restore it says what has been verified, and `timelines` is empty until the data are overwritten.
+ */
 const preparedData = object({
   /** What follows the name of the member's folder in that of their folder. */
   suffix: text,
@@ -65,6 +74,8 @@ const preparedData = object({
   repository: optional(text),
   /** The subscriptions that were disabled in them. */
   subscriptions: texts,
+  /** The verified target of a delta restore, in a form that needs no search, and the slots to make. */
+  target: optional(object({ text, timeline: optional(number), archiveSlots: texts })),
   upgrade: optional(upgradedData),
 });
 export type PreparedData = TypeOf<typeof preparedData>;
@@ -148,6 +159,8 @@ export const restoreStatus = object({
   detail: text,
   /** Null until the data are ready. */
   prepared: nullable(preparedData),
+  /** Why a delta restore fails again and again. */
+  error: optional(errorReport),
 });
 export type RestoreStatus = TypeOf<typeof restoreStatus>;
 

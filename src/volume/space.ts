@@ -124,7 +124,7 @@ const SPARE = { share: 0.1, bytes: 256 * 2 ** 20 };
 
 /** @throws `volume-full` unless `bytes` of restored data fit beside the present ones */
 export function requireFree(dir: string, bytes: number, free: number): void {
-  const needed = bytes * (1 + SPARE.share) + SPARE.bytes;
+  const needed = withSpare(bytes);
   const mb = (size: number): string => `${Math.ceil(size / 2 ** 20)} MB`;
   if (free < needed)
     throw new PgorbitError(
@@ -133,3 +133,9 @@ export function requireFree(dir: string, bytes: number, free: number): void {
       { hint: 'free some space, for example with `pgorbit restore --discard`' },
     );
 }
+
+const withSpare = (bytes: number): number => bytes * (1 + SPARE.share) + SPARE.bytes;
+
+/** Whether requireFree() would accept it. */
+export const hasRoomFor = (bytes: number, free: number): boolean =>
+  free >= withSpare(Math.max(0, bytes));

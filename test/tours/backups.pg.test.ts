@@ -204,6 +204,16 @@ step('`restore --undo` brings them back, and `restore --discard` frees the rest'
   await expect.poll(kept, WAIT).toEqual([]);
 });
 
+step('`restore --in-place --delta` to the latest moment loses no commit', async () => {
+  writer = await tour.stopWriter();
+  await cluster.must('restore', '--in-place', '--delta', '--yes');
+  await expectNote('wrong');
+  expect((await writer.verify()).missing).toEqual([]);
+  expect((await cluster.group()).members.flatMap((one) => one.keptData ?? [])).toEqual([]);
+  await expect.poll(async () => (await listed()).some(({ pinned }) => pinned), WAIT).toBe(false);
+  await tour.startWriter(() => targetsIn(cluster));
+});
+
 step('`backup archive` fills a second repository until `backup archive --forget`', async () => {
   const second = join(cluster.folder, 'second');
   const slot = () => ask("select active from pg_replication_slots where slot_name ~ '^backup_'");

@@ -202,6 +202,19 @@ step('`restore --in-place` takes the first repository, and both continue', async
   await archived(NEAR, FAR);
 });
 
+step('without the folder, `restore --in-place --delta` reads the bucket', async () => {
+  await ask("select pg_create_restore_point('still right')");
+  await ask("update notes set note = 'wrong'");
+  await archived(NEAR, FAR);
+  await takeFolder();
+  const restore = ['restore', '--in-place', '--delta', '--at', 'still right', '--yes'];
+  expect(await cluster.must(...restore)).toMatchObject({ repository: BUCKET });
+  expect(await ask('table notes')).toBe('right');
+  await returnFolder();
+  await archived(NEAR, FAR);
+  await expectBothSound();
+});
+
 step(
   'all machines are lost, and `restore --manifest` has all commits from the folder',
   async () => {

@@ -58,6 +58,14 @@ export function headerBytes(count: number): number {
   return count === 0 ? bytes : Math.ceil(bytes / BLOCK_BYTES) * BLOCK_BYTES;
 }
 
+/** The incremental file of a file of `size` bytes that has not changed. */
+export function unchangedFile(size: number): Buffer {
+  const file = Buffer.alloc(FIXED_BYTES);
+  file.writeUInt32LE(MAGIC, 0);
+  file.writeUInt32LE(Math.floor(size / BLOCK_BYTES), 8);
+  return file;
+}
+
 /** No header needs more than this many bytes from the start of its file. */
 const MOST_HEADER_BYTES = FIXED_BYTES + 4 * SEGMENT_BLOCKS;
 

@@ -24,11 +24,11 @@ function backup(
 ): Backup {
   const folder = join(dir, name);
   mkdirSync(join(folder, 'base', '5'), { recursive: true });
-  const paths: string[] = [];
+  const files = new Map<string, ManifestFile>();
   const make = (file: string, bytes: Buffer, size: number): void => {
     writeFileSync(join(folder, 'base', '5', file), bytes);
     truncateSync(join(folder, 'base', '5', file), size); // sparse: a segment of 1 GB takes no room
-    paths.push(`base/5/${file}`);
+    files.set(`base/5/${file}`, { path: `base/5/${file}`, size, checksum: null });
   };
   for (const [file, blocks] of Object.entries(whole))
     make(file, Buffer.alloc(0), blocks * BLOCK_BYTES);
@@ -38,9 +38,6 @@ function backup(
       header.writeUInt32LE(value, 4 * at);
     make(`INCREMENTAL.${file}`, header, header.length + blocks.length * BLOCK_BYTES);
   }
-  const files = new Map(
-    paths.map((path): [string, ManifestFile] => [path, { path, size: 0, checksum: null }]),
-  );
   return {
     dir: folder,
     control: { dataChecksumVersion: 1 } as ControlData,

@@ -15,6 +15,8 @@ export interface Part {
   file: Buffer;
   shown: string;
   whole: boolean;
+  /** The size in the backup's manifest. */
+  size?: number;
 }
 
 export type Rebuilt = { copyOf: number } | { size: number; hex: string };
@@ -64,10 +66,23 @@ export async function rebuildFile(
   });
 }
 
-/** Determines where each block of a file comes from. Throws the same errors as rebuildFile. */
-export function planOf(parts: readonly Part[]): Promise<FilePlan> {
-  return withPlan(parts, async (plan) => plan);
+/**
+ * Determines where each block of a file comes from. It does not open a whole file of known size,
+ * which a delta restore may not have fetched. Throws the same errors as rebuildFile.
+ */
+export async function planOf(parts: readonly Part[]): Promise<FilePlan> {
+  const layers: Layer[] = [];
+  for (const part of parts)
+    layers.push(
+      part.whole && part.size !== undefined
+        ? { bytes: part.size }
+        : await withFile(part.file, 'r', (handle) => layerIn(handle, part)),
+    );
+  return planFile(layers);
 }
+
+const layerIn = async (handle: FileHandle, { shown, whole }: Part): Promise<Layer> =>
+  whole ? { bytes: (await handle.stat()).size } : { header: await readHeader(handle, shown) };
 
 async function withPlan<T>(
   parts: readonly Part[],
@@ -76,12 +91,10 @@ async function withPlan<T>(
   const handles: FileHandle[] = [];
   try {
     const layers: Layer[] = [];
-    for (const { file, shown, whole } of parts) {
-      const handle = await open(file, 'r');
+    for (const part of parts) {
+      const handle = await open(part.file, 'r');
       handles.push(handle);
-      layers.push(
-        whole ? { bytes: (await handle.stat()).size } : { header: await readHeader(handle, shown) },
-      );
+      layers.push(await layerIn(handle, part));
     }
     return await work(planFile(layers), handles);
   } finally {
@@ -98,8 +111,9 @@ export function partsOf(all: readonly Pick<Descent, 'dir' | 'manifest'>[], path:
   for (const { dir, manifest } of all.toReversed()) {
     const whole = manifest.files.has(path);
     const name = whole ? path : incrementalOf(path);
-    if (!whole && !manifest.files.has(name)) return parts;
-    parts.push({ file: inside(dir, name), shown: `${dir}/${name}`, whole });
+    const size = manifest.files.get(name)?.size;
+    if (size === undefined) return parts;
+    parts.push({ file: inside(dir, name), shown: `${dir}/${name}`, whole, size });
     if (whole) return parts;
   }
   return parts;

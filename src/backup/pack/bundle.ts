@@ -8,11 +8,9 @@ import { filesIn } from './entries.ts';
 import { contentOf, parseIndex, type Piece, PIECES_FOLDER } from './pieces.ts';
 import { Pool } from './pool.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
-import { isFileOf } from '../database-files.ts';
+import { isLeftOut, type LeftOut } from '../database-files.ts';
 
-export interface ReadOptions {
-  /** The OIDs of the databases whose files are left out. */
-  omitted?: readonly number[] | undefined;
+export interface ReadOptions extends LeftOut {
   signal?: AbortSignal | undefined;
   /** Called with the number of bytes that were unpacked so far, and the total. */
   onProgress?: ((done: number, total: number) => void) | undefined;
@@ -101,12 +99,14 @@ export class Bundle {
 
   async #unpack(
     to: string | null,
-    { signal, onProgress, omitted }: ReadOptions,
+    { signal, onProgress, omitted, kept }: ReadOptions,
     onDamage: (error: PgorbitError, path: string) => void,
   ): Promise<void> {
-    const pieces = (await this.#list()).filter(({ part }) => !isFileOf(omitted, part?.path ?? ''));
+    const pieces = (await this.#list()).filter(
+      ({ part }) => !isLeftOut({ omitted, kept }, part?.path ?? ''),
+    );
     const total = pieces.reduce((sum, { bytes }) => sum + bytes, 0);
-    const pool = new Pool({ ...this.#settings, stored: [] });
+    const pool = new Pool({ ...this.#settings, stored: [], kept });
     let done = 0;
     try {
       // Pieces are fetched, and written ones are flushed, while the threads work on others.

@@ -14,9 +14,13 @@ export function useJobs(count: number): void {
   jobs = count;
 }
 
+export const jobCount = (): number => jobs;
+
 export interface PoolSettings extends CodecSettings {
   /** The names of pieces that need not be packed again. */
   stored: string[];
+  /** Files that are not unpacked. */
+  kept?: ReadonlySet<string> | undefined;
 }
 
 export interface PackJob {

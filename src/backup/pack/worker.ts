@@ -11,7 +11,7 @@ import { PieceCodec } from './codec.ts';
 import { filesIn, staysInside } from './entries.ts';
 import { contentOf, type Part } from './pieces.ts';
 import type { Answer, Job, PackJob, Packed, PoolSettings, UnpackJob } from './pool.ts';
-import { isFileOf } from '../database-files.ts';
+import { isLeftOut } from '../database-files.ts';
 
 const settings = workerData as PoolSettings;
 const codec = new PieceCodec(settings);
@@ -34,7 +34,7 @@ function unpack({ piece, value, path, to, omitted }: UnpackJob): Promise<void> |
     // Anyone with write access to a plain repository can choose names, and this may be root.
     if (!staysInside(part.path))
       throw damaged(`${path} contains a name that leads out of the data directory`);
-    if (isFileOf(omitted, part.path)) return null;
+    if (isLeftOut({ omitted, kept: settings.kept }, part.path)) return null;
     if (part.offset === 0 && standsFor(part.path) !== null)
       checkHeader(content, part.size, `${part.path} in ${path}`);
     return to === null ? null : write(inside(to, part.path), content, part.offset);

@@ -7,19 +7,17 @@ import { eachOf } from '../../system/each-of.ts';
 import { inside, syncTree } from '../../system/files.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { explainStore } from '../folder-store.ts';
-import { isFileOf } from '../database-files.ts';
+import { isFileOf, type LeftOut } from '../database-files.ts';
 
 const FILES_AT_ONCE = 3;
 
 /** Where the data of a restore are written. */
-export interface Destination {
+export interface Destination extends LeftOut {
   /** The folder to create. Its parent folder must exist. */
   to: string;
   /** Called with the number of bytes written so far. */
   onProgress: (done: number) => void;
   signal: AbortSignal;
-  /** The OIDs of the databases whose files are left out. */
-  omitted?: readonly number[] | undefined;
 }
 
 export interface CopyOptions extends Destination {
@@ -60,6 +58,7 @@ export async function copyData(options: CopyOptions): Promise<void> {
     signal.throwIfAborted();
     const other = options.instead?.(path) ?? null;
     const name = other?.path ?? path;
+    if (options.kept?.has(name) === true) return;
     const file = inside(to, name);
     if (other === null) await cloneFile(inside(from, path), file);
     else await other.make(file);

@@ -11,7 +11,7 @@ import type { Store } from '../store.ts';
 import { pathOf } from '../stored-files.ts';
 import type { Destination } from './copy.ts';
 import { withFile } from '../../system/durable.ts';
-import { isFileOf } from '../database-files.ts';
+import { isLeftOut } from '../database-files.ts';
 
 export interface FetchOptions extends Destination {
   store: Store;
@@ -44,7 +44,7 @@ export async function fetchData(options: FetchOptions): Promise<void> {
     );
     await eachOf(files, store.atOnce, async ({ key, path }, failed) => {
       signal.throwIfAborted();
-      if (isFileOf(options.omitted, path)) return;
+      if (isLeftOut(options, path)) return;
       await withFile(inside(to, path), 'wx', async (handle) => {
         for await (const piece of store.read(key, AbortSignal.any([signal, failed]))) {
           await handle.writeFile(piece);

@@ -23,6 +23,7 @@ import {
   verifyStored,
 } from '../verify.ts';
 import { type Destination, copyData } from './copy.ts';
+import { overwriteData } from './delta.ts';
 import { extractData, fetchData } from './fetch.ts';
 import { detachFork, FORK_SETTINGS, makeFork, measureFork, type UnreadFiles } from './fork.ts';
 import { HalfDropped, handOver, recover, type Recovered, type Recovery } from './recover.ts';
@@ -30,7 +31,7 @@ import { type Target, describeTarget, momentOf, positionOf, refuseTarget } from 
 import type { BackupInfo } from '../../contract/backups.ts';
 import { withOwn } from '../../system/paths/held.ts';
 import { withMemberFolder } from '../../volume/marker.ts';
-import { isFileOf } from '../database-files.ts';
+import { isLeftOut } from '../database-files.ts';
 import { inSession } from '../../engine/sql.ts';
 import { makeSparseFiles, type Omission, requireWhole, withoutOmitted } from './partial.ts';
 
@@ -44,6 +45,8 @@ export interface RestoreOptions extends Recovery {
   /** Leaves databases out (partial.ts). If that fails, `onWhole` is called, and all are restored. */
   omission?: Omission | undefined;
   onWhole?: () => void;
+  /** `dir` has data already, of which the files that equal the backup's stay (delta.ts). */
+  delta?: boolean;
 }
 
 export interface ForkOrder {
@@ -55,25 +58,25 @@ export interface ForkOrder {
   admit: (bytes: number) => Promise<void>;
 }
 
-/** `done` and `total` are bytes in the step `copy`, and WAL segments in the step `replay`. */
-export type RestoreProgress = { step: 'copy' | 'replay'; done: number; total: number };
+/** `done` and `total` are bytes in the first two steps, and WAL segments in the step `replay`. */
+export type RestoreProgress = { step: 'compare' | 'copy' | 'replay'; done: number; total: number };
 
 /**
  * Checks that a backup can be restored to the target. Throws PgorbitError `backup-damaged` with the
  * name of the file, and `target-unreachable`. Reads the whole backup if it consists of plain files in
  * a folder. Otherwise restoreData verifies the data after fetching them, so that they are read only
- * once.
+ * once. `options.reads` overrides that.
  */
 export async function checkRestorable(
   system: SystemFolder,
   info: BackupInfo,
   target: Target,
-  { outlineOnly = false, ...options }: Omit<VerifyOptions, 'moment'> & { outlineOnly?: boolean },
+  options: Omit<VerifyOptions, 'moment'> & { reads?: boolean },
 ): Promise<Verdict> {
   await refuseFuture(system, target);
   const inFolder = system.store.local('.') !== null && info.bundled === undefined;
   const verdict =
-    inFolder && !outlineOnly
+    (options.reads ?? inFolder)
       ? await verifyStored(system, info.label, { ...options, moment: momentOf(target) })
       : await outlineStored(system, info.label, undefined, momentOf(target));
   const damage = verdict.problems.find((problem) => problem.kind === 'backup');
@@ -149,17 +152,28 @@ export async function restoreData(options: RestoreOptions): Promise<Recovered> {
   // be fetched before they are combined, their sizes are added.
   const aside = lineage.length > 1 ? sizes.filter((_, at) => !isLocal(system, lineage[at]!)) : [];
   const bytes = [...aside, Math.max(...sizes)].reduce((sum, size) => sum + size, 0);
-  await withOwn(dir, async (held) => {
-    const to = join(held, 'data');
+  const fill = async (to: string, kept?: ReadonlySet<string>, keptBytes = 0): Promise<void> => {
     await makeData(system, lineage, {
       to,
       signal,
       omitted: omission?.databases,
-      onProgress: (done) => onProgress({ step: 'copy', done, total: Math.max(done, bytes) }),
+      kept,
+      onProgress: (done) =>
+        onProgress({ step: 'copy', done, total: Math.max(done, bytes - keptBytes) }),
     });
     if (omission !== undefined) await makeSparseFiles(to, omission);
     await handOver(to, options);
-  });
+  };
+  if (options.delta === true)
+    await overwriteData(
+      {
+        ...options,
+        lineage,
+        onProgress: (done, total) => onProgress({ step: 'compare', done, total }),
+      },
+      fill,
+    );
+  else await withOwn(dir, (held) => fill(join(held, 'data')));
   const { forks = [] } = options;
   return recover({
     ...options,
@@ -189,6 +203,7 @@ export async function restoreData(options: RestoreOptions): Promise<Recovered> {
 }
 
 async function restoreAgain(options: RestoreOptions): Promise<Recovered> {
+  if (options.delta === true) return restoreData(options);
   for (const name of ['data', ...(options.forks ?? []).map(({ dir }) => basename(dir))])
     await withMemberFolder(options.dir, (held) => removeTree(join(held, name)));
   return restoreData(options);
@@ -219,7 +234,7 @@ async function restoreFork(options: RestoreOptions, chain: Chain, order: ForkOrd
 }
 
 /** Whether the backup's files can be read where they are. */
-const isLocal = ({ store }: SystemFolder, { bundle }: Generation): boolean =>
+export const isLocal = ({ store }: SystemFolder, { bundle }: Generation): boolean =>
   store.local('.') !== null && bundle === undefined;
 
 /**
@@ -238,7 +253,7 @@ async function makeData(
   else return fetchSound(system, only, only.info, target);
   const [broken] = await verifyBackup(to, {
     signal: target.signal,
-    skip: (path) => isFileOf(target.omitted, path),
+    skip: (path) => isLeftOut(target, path),
   });
   if (broken !== undefined)
     throw new PgorbitError(
@@ -303,7 +318,7 @@ async function fetchSound(
   const [problem] = await checkData(
     system,
     one,
-    { signal: target.signal, omitted: target.omitted },
+    { signal: target.signal, omitted: target.omitted, kept: target.kept },
     target.to,
   );
   if (problem !== undefined) throw damaged(wanted, problem.message);

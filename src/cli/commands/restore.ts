@@ -58,6 +58,10 @@ export const define: Define = (command) => {
       'let extensions such as pg_cron and pglogical work in the new cluster at once',
     )
     .option('--in-place', "replace this cluster's data, and keep the present ones aside")
+    .option(
+      '--delta',
+      'with --in-place: overwrite only the files that differ from the backup, and keep nothing aside',
+    )
     .option('--undo', 'put back the data that the last restore in place has kept')
     .option('--discard', 'delete the data that restores in place have kept')
     .option(
@@ -124,6 +128,10 @@ function checkUse(backup: string, options: Options): void {
         hint: '`pgorbit undo` brings a dropped database back into its cluster',
       },
     );
+  if (options.delta !== undefined && isInPlace === undefined)
+    throw new PgorbitError('usage', '--delta needs --in-place', {
+      hint: 'only a restore in place has data to compare with the backup',
+    });
   if (options.startWorkers !== undefined && (as ?? manifest) === undefined)
     throw new PgorbitError('usage', '--start-workers is for a new cluster', { hint: 'omit it' });
   if (port !== undefined && as === undefined)
@@ -241,9 +249,10 @@ async function inPlace(context: Context, backup: string, options: Options): Prom
   const kept = group.members.flatMap(({ host, keptData = [] }) =>
     keptData.flatMap(({ path }) => (path === null ? [] : `  ${path} on ${host}\n`)),
   );
+  const undoes = options.delta !== true;
   const what = target === null ? 'before its last restore' : `at ${describeTarget(target)}`;
   context.out.text(
-    `Cluster ${status.cluster} runs with what it had ${what}${prepared?.repository === undefined ? '' : `, from ${prepared.repository}`}.\n${kept.length === 0 ? '' : `\nIts former data are kept:\n\n${kept.join('')}\n\`pgorbit restore --undo\` puts the last ones back, and \`pgorbit restore --discard\` deletes them all.\n`}`,
+    `Cluster ${status.cluster} runs with what it had ${what}${prepared?.repository === undefined ? '' : `, from ${prepared.repository}`}.\n${kept.length === 0 ? '' : `\nIts former data are kept:\n\n${kept.join('')}\n${undoes ? '`pgorbit restore --undo` puts the last ones back, and ' : ''}\`pgorbit restore --discard\` deletes them all.\n`}`,
   );
   context.out.document({
     cluster: status.cluster,

@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import { describeTarget, type Target, textOf } from '../../backup/restore/target.ts';
 import { isS3 } from '../../backup/s3/settings.ts';
 import { groupAmong } from '../../decide/cluster/names.ts';
-import { whyNotInPlace } from '../../decide/cluster/restore.ts';
+import { whyNoDelta, whyNotInPlace } from '../../decide/cluster/restore.ts';
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
 import type { PreparedData, RestoreAction } from '../../model/restore.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
@@ -23,6 +23,8 @@ export type Confirm = (consequences: string[]) => Promise<void>;
 export interface InPlaceOptions extends StoredOptions {
   /** The number of threads that unpack a bundled backup. */
   jobs?: number;
+  /** Overwrites the files that differ from the backup, and keeps no former data. */
+  delta?: boolean;
 }
 
 export interface RestoredInPlace {
@@ -47,7 +49,11 @@ export function restoreInPlace(
     const { name } = groupAmong(before.groups, options.group);
     const { spec } = await cluster.document();
     requireRelease(before.agents, 'restore-in-place', 'a restore in place');
-    const refusal = whyNotInPlace(spec, name, before.site !== undefined);
+    const delta = options.delta === true;
+    if (delta) requireRelease(before.agents, 'delta-restore', 'a delta restore');
+    const refusal =
+      whyNotInPlace(spec, name, before.site !== undefined) ??
+      (delta ? whyNoDelta(spec, name) : null);
     if (refusal !== null) throw refusal;
     if (wanted?.target.kind === 'xid' || wanted?.target.kind === 'end')
       requireRelease(
@@ -73,6 +79,9 @@ export function restoreInPlace(
     }
     await confirm([
       ...consequencesOf(cluster.name, name, wanted?.target ?? null),
+      delta
+        ? 'the present data are overwritten, and `pgorbit restore --undo` will not bring them back; the group is down until the restore is complete'
+        : 'the present data are kept aside until `pgorbit restore --discard`',
       ...aboutWorkers(spec.groups[name]!),
     ]);
     return carryOut(control, cluster, name, action);
@@ -82,7 +91,7 @@ export function restoreInPlace(
 function sourceOf(
   { cwd }: Control,
   where: string,
-  { s3Endpoint, s3Region, s3Config, keyFile, jobs }: InPlaceOptions,
+  { s3Endpoint, s3Region, s3Config, keyFile, jobs, delta }: InPlaceOptions,
   { backup, target }: { backup: string; target: Target },
 ): Extract<RestoreAction, { do: 'begin' }>['source'] {
   const { timeline } = target;
@@ -93,6 +102,7 @@ function sourceOf(
     target: textOf(target),
     ...(timeline !== undefined && { timeline }),
     ...(jobs !== undefined && { jobs }),
+    ...(delta === true && { delta }),
     options: {
       ...(s3Endpoint !== undefined && { s3Endpoint }),
       ...(s3Region !== undefined && { s3Region }),
@@ -107,7 +117,6 @@ const consequencesOf = (cluster: string, group: string, target: Target | null): 
     ? `group ${group} of cluster ${cluster} gets back the data from before its last restore: every transaction since that restore is lost`
     : `group ${group} of cluster ${cluster} goes back to ${describeTarget(target)}: every later transaction is lost, also those that commit during the restore`,
   'clients are disconnected, all other members are copied again, logical slots are dropped, and subscriptions are disabled',
-  'the present data are kept aside until `pgorbit restore --discard`',
 ];
 
 function aboutWorkers({ settings, heldWorkers }: GroupSpec): string[] {
@@ -128,7 +137,12 @@ async function carryOut(
   const deadline = new Deadline(control, COPY_TIMEOUT_MS);
   const groupIn = (status: StatusDocument): GroupStatus => groupAmong(status.groups, group);
   const { id } = await cluster.call('POST /v1/restore', { group, action }, { signal });
-  const { prepared } = await followSwitch(control, cluster, { group, id, deadline });
+  const followed = await followSwitch(control, cluster, { group, id, deadline });
+  const { subscriptions } = followed.result;
+  const prepared = followed.prepared && {
+    ...followed.prepared,
+    ...(subscriptions && { subscriptions }),
+  };
   progress.step('start the primary, and copy the other members');
   progress.background = `The data are restored. The members of group ${group} are copied without this command: \`pgorbit status\` shows them.`;
   const status = await waitFor(control, cluster, deadline, `for group ${group}`, (now) =>

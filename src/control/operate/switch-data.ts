@@ -4,7 +4,7 @@ import { groupAmong } from '../../decide/cluster/names.ts';
 import type { GroupStatus } from '../../model/api.ts';
 import type { OperationResult } from '../../model/record.ts';
 import type { RestoreStatus, PreparedData } from '../../model/restore.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { type ErrorReport, PgorbitError } from '../../system/errors.ts';
 import type { Cluster } from '../../common/client/cluster.ts';
 import type { Control, Deadline } from '../../common/control.ts';
 import { Follower, seenIn } from '../observe/follow.ts';
@@ -33,6 +33,7 @@ export async function followSwitch(
   const { progress, signal } = control;
   let prepared: PreparedData | null = null;
   const advance = async (restore: RestoreStatus): Promise<void> => {
+    if (restore.error !== undefined) throw stuck(restore.member, restore.error);
     const isDue = restore.step === 'prepare' && restore.purpose !== 'rehearsal';
     if (isDue && restore.prepared !== null) {
       if (prepared === null) approve?.(restore.prepared);
@@ -63,6 +64,11 @@ export async function followSwitch(
     throw error;
   }
 }
+
+const stuck = (member: string, { code, message, hint }: ErrorReport): PgorbitError =>
+  new PgorbitError(code, `the data of ${member} are not restored yet: ${message}`, {
+    hint: `${hint === undefined ? '' : `${hint}; `}the group is down, and the agent keeps trying: remove the cause, or run another restore`,
+  });
 
 /** A new leading agent has no report of the prepared data yet, and is asked again. */
 function unlessAgain(error: unknown): void {

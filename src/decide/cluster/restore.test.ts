@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { manifestLags } from './restore.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { manifestLags, whyNoDelta } from './restore.ts';
 
 test.each([
   ['names the former version', 15, [18, 18], true, true],
@@ -10,4 +11,13 @@ test.each([
   ['has groups of two versions', 15, [18, 15], true, false],
 ])('a manifest that %s', (_, version, majors, hasUpgraded, lags) => {
   expect(manifestLags(version, majors, hasUpgraded)).toBe(lags);
+});
+
+test('only a network volume rules a delta restore out', () => {
+  const spec = {
+    volumes: { near: {}, far: { host: 'storage' } },
+    groups: { a: { volume: null }, b: { volume: 'near' }, c: { volume: 'far' } },
+  } as unknown as ClusterSpec;
+  const codes = ['a', 'b', 'c'].map((name) => whyNoDelta(spec, name)?.code);
+  expect(codes).toEqual([undefined, undefined, 'unsafe']);
 });

@@ -21,6 +21,16 @@ export function whyNotInPlace(
     : null;
 }
 
+/** @returns null if a restore in place may overwrite the group's data */
+export function whyNoDelta(spec: ClusterSpec, name: string): PgorbitError | null {
+  const volume = spec.groups[name]?.volume;
+  return volume == null || spec.volumes[volume]?.host == null
+    ? null
+    : new PgorbitError('unsafe', `--delta can't restore group ${name}: it is on a network volume`, {
+        hint: 'omit --delta; `pgorbit volume grow` makes room for the restored data',
+      });
+}
+
 /** @returns null if the groups can be upgraded to another major version */
 export function whyNoUpgrade(spec: ClusterSpec, hasOtherSite: boolean): PgorbitError | null {
   const refusal = (why: string, hint: string): PgorbitError =>

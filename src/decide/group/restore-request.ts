@@ -1,5 +1,10 @@
 /** Checks the requests of `pgorbit restore --in-place`, `--undo` and `--discard`. */
-import type { Restore, RestoreAction, RestoreSource } from '../../model/restore.ts';
+import {
+  isDelta,
+  type Restore,
+  type RestoreAction,
+  type RestoreSource,
+} from '../../model/restore.ts';
 import { purposeOf } from '../../model/upgrade.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Context } from './context.ts';
@@ -15,7 +20,11 @@ export function acceptRestore(context: Context, action: RestoreAction, id: strin
   admitAction(context, action);
   switch (action.do) {
     case 'begin':
-      return begin(context, id, onNewTimeline(context, chooseMember(context), action.source));
+      return begin(
+        context,
+        id,
+        onNewTimeline(context, chooseMember(context, action.source), action.source),
+      );
     case 'undo':
       return undo(context, id);
     case 'upgrade':
@@ -45,10 +54,17 @@ function refuseIfPaused({ record }: Context, source: RestoreSource): void {
     );
 }
 
-/** The primary, even if its data are lost. If its agent is silent, a replica. */
-function chooseMember(context: Context): string {
+/**
+ * The primary, even if its data are lost. If its agent is silent, a replica. After a delta restore
+ * that has failed, the next one overwrites the same data, and spares those that are whole.
+ */
+function chooseMember(context: Context, source: RestoreSource): string {
   const { primary, promotion, members, voters, group } = context.record;
-  const former = primary ?? promotion?.primary ?? '';
+  const isHalfRestored = (name: string): boolean =>
+    isDelta(source) &&
+    members[name]?.hasPrepared === true &&
+    context.report(name)?.incarnation === 0;
+  const former = primary ?? promotion?.primary ?? Object.keys(members).find(isHalfRestored) ?? '';
   const replicas = Object.keys(members)
     .filter((name) => members[name]?.role === 'replica')
     .filter((name) => context.spec.members[name]?.promote !== false)
@@ -120,7 +136,9 @@ function begin(context: Context, id: string, { member, source, timeline }: Wante
     kind: source.kind === 'upgrade' ? 'upgrade-prepare' : 'restore-prepare',
     member,
     operation: id,
-    message: `preparing ${describe(source)} beside the data of ${member}`,
+    message: isDelta(source)
+      ? `verifying the backup for ${describe(source)} over the data of ${member}`
+      : `preparing ${describe(source)} beside the data of ${member}`,
   });
 }
 
@@ -175,6 +193,14 @@ function stopWriters(context: Context, restore: Restore, at: string): void {
     return void failRestore(context, `a failover may have used timeline ${prepared.timeline}`);
   const timeline = isOvertaken ? nextTimeline(context) : prepared.timeline;
   finish(context, false, 'canceled by a restore');
+  if (isDelta(restore.source))
+    context.tell({
+      level: 'info',
+      kind: 'restore-verified',
+      member: restore.member,
+      operation: restore.id,
+      message: `backup ${prepared.backup} is pinned, and verified with its WAL: stopping the group`,
+    });
   context.change({
     restore: { ...restore, step: 'stop', prepared, at, timeline },
     strayTimeline: timeline,

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { RestoreAction, RestoreReport } from '../../model/restore.ts';
 import { down, Scene } from './testing/build.ts';
 
-const BEGIN: RestoreAction = {
+const BEGIN: Extract<RestoreAction, { do: 'begin' }> = {
   do: 'begin',
   source: { kind: 'backup', repository: '/b', backup: 'latest', target: 'x', options: {} },
 };
@@ -19,12 +19,12 @@ function ready(timeline: number): RestoreReport {
 }
 
 /** A quorum group whose restore has reached the step `stop`. */
-function stopping(change: (scene: Scene) => void = () => {}): Scene {
+function stopping(change: (scene: Scene) => void = () => {}, action = BEGIN): Scene {
   const scene = new Scene();
   scene.spec = { ...scene.spec, storage: 'local', volume: null, commit: 'quorum' };
   scene.record!.voters = ['n1', 'n2', 'n3'];
   change(scene);
-  ask(scene, BEGIN);
+  ask(scene, action);
   const { member, timeline } = scene.record!.restore!;
   scene.report(member, { restore: ready(timeline) });
   ask(scene, { do: 'switch', id: 'op', at: 'now' });
@@ -115,5 +115,55 @@ describe('a restore in place', () => {
     expect(() => scene.maintain({ kind: 'pause', group: 'main', at: '' })).toThrow('is busy');
     expect(() => ask(scene, { do: 'discard' })).toThrow('a restore is in progress');
     expect(() => ask(new Scene(), { do: 'undo' })).toThrow('has not kept');
+  });
+});
+
+describe('a delta restore', () => {
+  const DELTA: RestoreAction = { do: 'begin', source: { ...BEGIN.source, delta: true } };
+  const othersStop = (scene: Scene): void => {
+    for (const name of ['n2', 'n3']) scene.report(name, { ...down(true), goalTerm: 2 });
+    scene.decide();
+  };
+
+  it('overwrites after all members have stopped, and takes the timelines from the result', () => {
+    const scene = stopping(undefined, DELTA);
+    expect(scene.report('n1', STOPPED).decide().term).toBe(2);
+    expect(scene.member('n1').replaced).toBeUndefined();
+    expect(scene.member('n2').givenUp).toBe(1);
+    expect(goals(scene)).toEqual(['stop', 'stop', 'stop']);
+    othersStop(scene);
+    expect(goals(scene)).toEqual(['restore', 'stop', 'stop']);
+    expect(scene.wait(3_600_000).primary).toBeNull();
+    expect(scene.report('n1', { ...switched, restore: ready(7) }).decide()).toMatchObject({
+      primary: 'n1',
+      timelines: [{ timeline: 7 }],
+    });
+    expect(goals(scene)).toEqual(['primary', 'stop', 'stop']);
+  });
+
+  it('changes nothing if the last WAL is not archived', () => {
+    const scene = stopping(undefined, DELTA);
+    scene.spec = { ...scene.spec, archive: { to: '/b', source: null, hosts: null, flushMs: 0 } };
+    scene.report('n1', STOPPED).decide();
+    expect(scene.wait(30_000).restore?.step).toBe('stop');
+    expect(scene.wait(31_000).results[0]).toMatchObject({ ok: false, error: { code: 'unsafe' } });
+    expect(scene.record!.restores).toBeUndefined();
+  });
+
+  it('lets the other members keep their data if the primary did not stop cleanly', () => {
+    const scene = stopping(undefined, DELTA);
+    scene.report('n1', { ...down(false), reached: 'stop' }).decide();
+    const kept = ['n1', 'n2', 'n3'].map((name) => scene.member(name).replaced?.length);
+    expect(kept).toEqual([undefined, 1, 1]);
+  });
+
+  it('is followed by one that overwrites the same member', () => {
+    const scene = stopping((one) => {
+      one.record!.primary = 'n3';
+    }, DELTA);
+    scene.report('n3', STOPPED).decide();
+    scene.report('n3', { ...down(false), incarnation: 0, failures: 1 });
+    ask(scene, DELTA);
+    expect(scene.record!.restore).toMatchObject({ member: 'n3', step: 'prepare' });
   });
 });

@@ -3,10 +3,12 @@
  * change of the record, in giveUp(): a new term, and a new incarnation for every member. Data of an
  * earlier incarnation never count in an election and never follow a primary, so no other rule has
  * to know about the restore. Before that change, the restore can fail without a trace.
+ *
+ * A delta restore only verifies the backup before that change, and overwrites the data after it.
  */
-import type { MemberRecord, WalPosition } from '../../model/record.ts';
+import type { GroupRecord, MemberRecord, WalPosition } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
-import type { ReplacedData, Restore } from '../../model/restore.ts';
+import { isDelta, type ReplacedData, type Restore } from '../../model/restore.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { purposeOf, type Purpose } from '../../model/upgrade.ts';
 import type { ErrorReport } from '../../system/errors.ts';
@@ -16,7 +18,7 @@ import { awaitsNews } from './news.ts';
 import { HEARD_MS } from './promotion.ts';
 import { startNewIncarnation } from './proof.ts';
 import { isMajority } from './quorum.ts';
-import { writersOf } from './restore-goals.ts';
+import { hasStopped, writersOf } from './restore-goals.ts';
 import { withTimelines } from './timelines.ts';
 import { changeSystem, haveReplayed, mayStop, whyUpgradeFails } from './upgrade.ts';
 import { arePromisesAFence, voterSets } from './witnesses.ts';
@@ -29,6 +31,8 @@ export const PATIENCE_MS = 60_000;
 const STOP_MS = 120_000;
 /** How long the archive gets for the last WAL, in addition to its own interval. */
 const ARCHIVE_MS = 10_000;
+/** The same for a delta restore, after which only the archive has that WAL. */
+const DELTA_ARCHIVE_MS = 60_000;
 /** How long the new primary waits for other members that still serve the former data. */
 const READERS_MS = 10_000;
 
@@ -71,7 +75,7 @@ export function endRestore(
   const kind = purposeIn(context);
   const { restore, ...record } = context.record;
   const { id = '', begun } = restore ?? {};
-  const upgrade = restore?.prepared?.upgrade;
+  const { upgrade, subscriptions = [] } = restore?.prepared ?? {};
   const results = [
     {
       id,
@@ -81,6 +85,7 @@ export function endRestore(
       ...(begun && { begun }),
       ...(error && { error }),
       ...(ok && upgrade && { upgrade }),
+      ...(ok && restore && isDelta(restore.source) && { subscriptions }),
     },
     ...record.results,
   ];
@@ -160,11 +165,20 @@ function awaitWriters(context: Context, restore: Restore): boolean {
   if (running !== undefined) return false;
   const end = context.report(context.record.primary ?? '')?.stoppedAt ?? null;
   const waited = context.heldFor(`archive:${restore.id}`, true);
-  const isArchived = hasArchived(context, end);
+  const archived = whichHaveArchived(context, end);
+  const isArchived = !archived.includes(false);
   const isUpgrade = restore.source.kind === 'upgrade';
   if (isUpgrade && (end === null || !haveReplayed(context, restore, end))) return false;
+  const overwritesEnd = isDelta(restore.source) && end !== null && !archived.includes(true);
   const flushMs = Math.max(0, ...repositoriesOf(context.spec).map((one) => one.archive.flushMs));
-  if (!isArchived && waited < ARCHIVE_MS + flushMs) return false;
+  if (!isArchived && waited < (overwritesEnd ? DELTA_ARCHIVE_MS : ARCHIVE_MS) + flushMs)
+    return false;
+  if (!isArchived && overwritesEnd)
+    return failRestore(context, {
+      code: 'unsafe',
+      message: `the archive lacks the last WAL, up to ${end.lsn}, which --delta would overwrite`,
+      hint: '`pgorbit status` shows what holds the archive up; without --delta, the present data are kept',
+    });
   const { prepared, final } = preparationOf(context, restore) ?? {};
   if (prepared === undefined || !final) return false;
   if (isUpgrade && prepared.upgrade?.oldEnd !== end?.lsn)
@@ -174,7 +188,7 @@ function awaitWriters(context: Context, restore: Restore): boolean {
       level: 'warning',
       kind: 'restore-unarchived',
       operation: restore.id,
-      message: `the archive may lack the last WAL from before the ${purposeIn(context)}; the kept data have it`,
+      message: `the archive may lack the last WAL from before the ${purposeIn(context)}; ${isDelta(restore.source) ? 'only the data that other members keep may' : 'the kept data'} have it`,
     });
   giveUp(context, { ...restore, prepared, timeline: prepared.timeline }, end);
   return true;
@@ -195,8 +209,8 @@ function seemsDown(context: Context, name: string): boolean {
 }
 
 /** Without a clean stop it is not known where the WAL ends, so the archiver gets all its time. */
-function hasArchived(context: Context, end: WalPosition | null): boolean {
-  return repositoriesOf(context.spec).every(({ archive }) => {
+function whichHaveArchived(context: Context, end: WalPosition | null): boolean[] {
+  return repositoriesOf(context.spec).map(({ archive }) => {
     const index = Math.max(0, archiverIndex(context.record, archive.to));
     const { timeline = null, lsn = null } = archiveReports(context)[index] ?? {};
     return end !== null && timeline !== null && lsn !== null && covers({ timeline, lsn }, end);
@@ -236,18 +250,20 @@ function giveUp(context: Context, restore: Restore, end: WalPosition | null): vo
     const { name, incarnation } = member;
     const ofPrimary = name === record.primary;
     // Unless the primary is known to have everything, any member may have the best copy.
-    const keeps = ofPrimary || end === null || unheard !== undefined;
+    const isWanted = ofPrimary || end === null || unheard !== undefined;
+    const keeps = isWanted && !(isDelta(restore.source) && name === restore.member);
     const data: ReplacedData = {
       number,
       incarnation,
       since: restore.at ?? '',
       ...(ofPrimary && { ofPrimary }),
     };
-    const replaced = [...(member.replaced ?? []), ...(keeps ? [data] : [])].map((one) =>
-      system === null ? one : { system, ...one },
+    const replaced = [...keptEarlier(record, restore, member), ...(keeps ? [data] : [])].map(
+      (one) => (system === null ? one : { system, ...one }),
     );
     const next: MemberRecord = replaced.length > 0 ? { ...member, replaced } : member;
     if (name === restore.member) delete next.stoppedSince;
+    else if (isDelta(restore.source)) next.givenUp = incarnation;
     context.change({ members: { ...context.record.members, [name]: next } });
     startNewIncarnation(context, name, { reinitMethod: 'copy', reinitAttempts: 0 });
   }
@@ -270,8 +286,22 @@ function giveUp(context: Context, restore: Restore, end: WalPosition | null): vo
   );
 }
 
+/** After a delta restore, `--undo` must not take older data for those from before it. */
+function keptEarlier(
+  { systemIdentifier }: GroupRecord,
+  { source }: Restore,
+  { replaced = [] }: Pick<MemberRecord, 'replaced'>,
+): ReplacedData[] {
+  return replaced.map((data) => {
+    const { ofPrimary: _, ...plain } = data;
+    const isForRollback = (data.system?.systemIdentifier ?? systemIdentifier) !== systemIdentifier;
+    return isDelta(source) && !isForRollback ? plain : data;
+  });
+}
+
 function awaitSwitch(context: Context, restore: Restore): boolean {
-  const { id, member: name, writers = [], prepared } = restore;
+  const { id, member: name, writers = [] } = restore;
+  const prepared = (isDelta(restore.source) ? preparationOf(context, restore) : restore)?.prepared;
   const { record } = context;
   const { incarnation, restarts } = context.member(name);
   const report = context.report(name);
@@ -280,22 +310,18 @@ function awaitSwitch(context: Context, restore: Restore): boolean {
     report?.reached === 'restore' &&
     report.goalTerm === record.term &&
     report.incarnation === incarnation;
-  if (!isReady || !areFenced(context, writers)) return false;
+  if (!isReady || prepared === undefined || !areFenced(context, writers)) return false;
   const reads = (other: string): boolean =>
     (context.report(other) !== null || awaitsNews(context, other)) && !hasStopped(context, other);
   // After an upgrade, the former data have no row that the new ones lack.
   const purpose = purposeOf(restore.source);
   if (purpose !== 'upgrade' && waited < READERS_MS && Object.keys(record.members).some(reads))
     return false;
-  context.change({ primary: name, timelines: withTimelines([], prepared?.timelines ?? []) });
+  context.change({ primary: name, timelines: withTimelines([], prepared.timelines) });
+  context.change({ restore: { ...restore, prepared } });
   context.changeMember(name, { joined: true, restarts: restarts + 1 });
   const data = purpose === 'upgrade' ? 'upgraded' : 'restored';
   return endRestore(context, true, `${name} is the primary, with the ${data} data`);
-}
-
-function hasStopped(context: Context, name: string): boolean {
-  const report = context.known(name);
-  return report?.goalTerm === context.record.term && report.pid === null;
 }
 
 /** On a shared volume, the restoring member has fenced the writers itself. */

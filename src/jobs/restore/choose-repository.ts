@@ -144,7 +144,7 @@ export async function requireReach(
   { system, info }: StoredBackup,
   target: Target,
 ): Promise<void> {
-  const chain = (await checkRestorable(system, info, target, { signal, outlineOnly: true })).chain!;
+  const chain = (await checkRestorable(system, info, target, { signal, reads: false })).chain!;
   const [missing] = chain.missing;
   if (target.kind !== 'time' || missing === undefined) return;
   if (((await lastTransactionTime(system, info, chain, new Map())) ?? 0) <= target.ms)

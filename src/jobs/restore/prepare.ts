@@ -3,7 +3,12 @@ import { join } from 'node:path';
 import { useJobs } from '../../backup/pack/pool.ts';
 import { SystemFolder } from '../../backup/repository.ts';
 import { beginTimeline, type Recovery, type Recovered } from '../../backup/restore/recover.ts';
-import { checkRestorable, restoreData, type RestoreOptions } from '../../backup/restore/restore.ts';
+import {
+  checkRestorable,
+  restoreData,
+  type RestoreOptions,
+  type RestoreProgress,
+} from '../../backup/restore/restore.ts';
 import { resetSlots, settleCopy } from '../../backup/restore/settle.ts';
 import { understand } from '../../backup/restore/locate.ts';
 import { refuseBeforeFirstBackup, refuseOtherSystem } from '../../backup/succession.ts';
@@ -11,7 +16,7 @@ import { outlineStored } from '../../backup/verify.ts';
 import { openDataDirectory } from '../../engine/data-directory.ts';
 import { keepingUnlogged } from '../../engine/unlogged.ts';
 import { requireFree, readSpace } from '../../volume/space.ts';
-import type { PreparedData, RestoreSource } from '../../model/restore.ts';
+import type { BackupSource, PreparedData } from '../../model/restore.ts';
 import { postgresAccount } from '../../system/account.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { parseHistoryFileName } from '../../wal/history.ts';
@@ -27,15 +32,31 @@ import { aimOf, inFirstRepository, requireReach } from './choose-repository.ts';
 import type { Selected, StoredBackup } from '../stored.ts';
 
 type Base = Omit<Recovery, 'system' | 'target'> & { dir: string; timeline: number };
+export type Made = Omit<PreparedData, 'suffix'>;
+type Origin = Pick<Made, 'timeline' | 'backup' | 'repository'>;
 
-export async function prepareData(
+export function prepareData(control: Control, job: PreparationJob): Promise<Made> {
+  const { source } = job;
+  return makeDataBy(control, job, async (base) => {
+    if (source !== null) return fromBackup(control, job, source, base);
+    control.progress.step('begin a new timeline');
+    const { timeline } = await keepingUnlogged(base.account, join(job.dir, 'data'), () =>
+      beginTimeline(base),
+    );
+    return { timeline, backup: null };
+  });
+}
+
+/** @param recover leaves data in the job's folder that were shut down on a new timeline */
+export async function makeDataBy(
   control: Control,
   job: PreparationJob,
-): Promise<Omit<PreparedData, 'suffix'>> {
-  const { source, dir, secrets } = job;
+  recover: (base: Base) => Promise<Origin>,
+): Promise<Made> {
+  const { dir, secrets } = job;
   const account = await postgresAccount();
   let subscriptions: string[] = [];
-  const base: Base = {
+  const { timeline, ...origin } = await recover({
     engine: job.engine,
     logFile: job.logFile,
     timeline: job.timeline,
@@ -49,26 +70,23 @@ export async function prepareData(
       await resetSlots(connect('postgres'), job.archiveSlots);
       subscriptions = await settleCopy(connect, secrets);
     },
-  };
-  if (source === null) control.progress.step('begin a new timeline');
-  const { timeline, ...origin } =
-    source === null
-      ? {
-          timeline: (await keepingUnlogged(account, join(dir, 'data'), () => beginTimeline(base)))
-            .timeline,
-          backup: null,
-        }
-      : await fromBackup(control, job, source, base);
+  });
   const timelines = await openDataDirectory(account, join(dir, 'data')).history(timeline);
   return { timeline, timelines, ...origin, subscriptions };
+}
+
+/** The first timeline from `least` on that comes after all in the archive. */
+export async function unusedTimeline(system: SystemFolder, least: number): Promise<number> {
+  const archived = (await system.archived()).flatMap((name) => parseHistoryFileName(name) ?? []);
+  return Math.max(least, ...archived.map((one) => one + 1));
 }
 
 async function fromBackup(
   control: Control,
   job: PreparationJob,
-  source: NonNullable<PreparationJob['source']>,
+  source: BackupSource,
   base: Base,
-): Promise<{ timeline: number; backup: string; repository?: string }> {
+): Promise<Origin> {
   const { room } = job;
   const { progress, signal } = control;
   if (source.jobs !== undefined) useJobs(source.jobs);
@@ -86,10 +104,9 @@ async function fromBackup(
     signal,
     onProgress: (done, total) => progress.detail(`${formatBytes(done)} of ${formatBytes(total)}`),
   });
-  const archived = (await system.archived()).flatMap((name) => parseHistoryFileName(name) ?? []);
   const { timeline } = await restoreShowing(progress, {
     ...base,
-    timeline: Math.max(base.timeline, ...archived.map((one) => one + 1)),
+    timeline: await unusedTimeline(system, base.timeline),
     system,
     verdict,
     target,
@@ -98,10 +115,10 @@ async function fromBackup(
 }
 
 /** The repository, the backup and the target. */
-async function chooseSource(
+export async function chooseSource(
   control: Control,
   { cluster, group, systemIdentifier }: PreparationJob,
-  source: NonNullable<PreparationJob['source']>,
+  source: BackupSource,
 ): Promise<StoredBackup & { target: Target }> {
   const systemIn = ({ store }: Pick<Selected, 'store'>): SystemFolder =>
     SystemFolder.of(store, cluster, group, systemIdentifier);
@@ -135,22 +152,29 @@ export async function restoreShowing(
   const bytes = formatBytes(
     withoutOmitted(lineage, options.omission).reduce((sum, one) => sum + one.bytes, 0),
   );
-  progress.step(
-    lineage.length === 1
-      ? `copy ${info.label} (${bytes})`
-      : `combine ${info.label} with what it builds on (${bytes} in ${lineage.length} backups)`,
-  );
-  let replaying = false;
+  const titles: Record<RestoreProgress['step'], string> = {
+    compare: `compare the data with ${info.label}`,
+    copy:
+      options.delta === true
+        ? `rewrite the files that differ from ${info.label}`
+        : lineage.length === 1
+          ? `copy ${info.label} (${bytes})`
+          : `combine ${info.label} with what it builds on (${bytes} in ${lineage.length} backups)`,
+    replay: `replay WAL to ${describeTarget(options.target)}`,
+  };
+  let shown: RestoreProgress['step'] = options.delta === true ? 'compare' : 'copy';
+  progress.step(titles[shown]);
   let began = performance.now();
   const result = await restoreData({
     ...options,
     onWhole: () => progress.warn(RESTORES_ALL),
     onProgress: ({ step, done, total }) => {
-      if (step === 'replay' && !replaying) {
-        progress.step(`replay WAL to ${describeTarget(options.target)}`);
+      if (step !== shown) {
+        progress.step(titles[step]);
         began = performance.now();
       }
-      replaying = step === 'replay';
+      shown = step;
+      const replaying = step === 'replay';
       const ms = ((performance.now() - began) * (total - done)) / Math.max(1, done);
       // Replay may reach its target before the last segment.
       const left = ms < 1_000 ? '' : `, ${replaying ? 'at most ' : ''}${formatMs(ms)} left`;
@@ -167,7 +191,7 @@ export async function restoreShowing(
 
 export interface PreparationJob {
   /** Null if `dir` has data already, which only need a new timeline. */
-  source: Extract<RestoreSource, { kind: 'backup' }> | null;
+  source: BackupSource | null;
   home: string;
   cluster: string;
   group: string;

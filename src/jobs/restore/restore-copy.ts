@@ -126,7 +126,7 @@ export async function restoreCopy(
         .finally(() => sql.close());
       point = row ?? point;
     },
-    onProgress: ({ step, done, total }) => report(step, done, total),
+    onProgress: ({ step, done, total }) => report(step === 'replay' ? step : 'copy', done, total),
   });
   return point;
 }

@@ -13,6 +13,7 @@ import type { PostgresClient } from './client.ts';
 import { Configurator } from './configurator.ts';
 import { Connections } from './connections.ts';
 import { Copies } from './copies.ts';
+import { DeltaRestore } from './delta-restore.ts';
 import { MemberFolder } from './folder.ts';
 import type { Observation } from './observe.ts';
 import { Observer } from './observer.ts';
@@ -33,6 +34,7 @@ export class Member extends MemberBase<MemberEnvironment> {
   readonly accounts: OwnAccounts;
   readonly memory: StepMemory;
   readonly copies = new Copies(this);
+  readonly delta: DeltaRestore = new DeltaRestore(this);
   readonly wal: WalDisk = new WalDisk(this);
   readonly guard: Guard = new Guard(this, () => this.suspension.look({ byWatchdog: true }));
   readonly suspension: Suspension = new Suspension(this);

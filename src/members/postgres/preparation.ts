@@ -4,18 +4,23 @@
  * the next agent begins again in a new folder, and deletes every folder that nothing refers to.
  */
 import { randomBytes } from 'node:crypto';
-import { join } from 'node:path';
-import type { PreparedData, Restore, RestoreReport, RestoreSource } from '../../model/restore.ts';
+import {
+  isDelta,
+  type PreparedData,
+  type Restore,
+  type RestoreReport,
+  type RestoreSource,
+} from '../../model/restore.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 import type { UpgradedData } from '../../model/upgrade.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
 import { same } from '../../system/same.ts';
 import { PREPARED } from '../storage/folders.ts';
+import { preparationJob, systemToPrepare } from './preparation-job.ts';
 import type { Member } from './member.ts';
 import type { PreparationJob } from '../../jobs/restore/prepare.ts';
-import { refuseLaterWrites, systemToPrepare } from './rollback.ts';
+import { refuseLaterWrites } from './rollback.ts';
 import { upgradeInto } from './upgrade.ts';
-import { isArchiveSlot } from '../../model/backups.ts';
 
 /** The pause after folders could not be deleted. */
 const RETRY_MS = 5_000;
@@ -111,6 +116,7 @@ export class Preparation {
   async #tidy(): Promise<void> {
     const { storage, orders } = this.#member;
     await storage.dropPrepared(orders.restore?.wanted.prepared?.suffix);
+    await this.#member.delta.unpinEnded();
     this.#isTidy = true;
   }
 
@@ -122,6 +128,7 @@ export class Preparation {
       secrets: null,
     };
     this.#attempt = attempt;
+    if (isDelta(restore.source)) this.#member.delta.notePins(restore);
     return restore.step === 'prepare'
       ? this.#guarded(attempt, () => this.#prepare(attempt, restore))
       : Promise.resolve();
@@ -136,12 +143,14 @@ export class Preparation {
     this.#member.environment.progressed();
   }
 
-  async #prepare(attempt: Attempt, { source, timeline }: Restore): Promise<void> {
+  async #prepare(attempt: Attempt, restore: Restore): Promise<void> {
+    const { source, timeline } = restore;
     const { folder, storage, environment } = this.#member;
     const { volume } = environment;
     const dir = storage.preparedDir(attempt.suffix);
     const marker = folder.marker(0, 0);
     await folder.prepareHome();
+    if (isDelta(source)) return this.#verify(attempt, restore);
     if (source.kind === 'backup') {
       await storage.beginPrepared(attempt.suffix);
       await volume.createMember(dir, marker);
@@ -160,6 +169,19 @@ export class Preparation {
       },
     });
     return this.#run(attempt, null, timeline);
+  }
+
+  /** A delta restore prepares no data. */
+  async #verify(attempt: Attempt, restore: Restore): Promise<void> {
+    const { suffix, aborter } = attempt;
+    const made = await this.#member.delta.verify(restore, aborter.signal, (news) =>
+      this.#tell(attempt, news),
+    );
+    this.#tell(attempt, {
+      doing: 'wait for the switch',
+      detail: '',
+      prepared: { ...made, suffix },
+    });
   }
 
   /** Lasts until the data are final, or the rehearsal has ended. */
@@ -195,33 +217,29 @@ export class Preparation {
     if (prepared === undefined || prepared.suffix !== restore.prepared?.suffix)
       throw agentRestarted(restore);
     const { secrets } = this.#member.environment;
-    if (prepared.timeline < restore.timeline || !same(attempt.secrets, secrets))
+    const isOvertaken = prepared.timeline < restore.timeline;
+    if (isDelta(restore.source)) {
+      if (isOvertaken) await this.#verify(attempt, restore);
+    } else if (isOvertaken || !same(attempt.secrets, secrets))
       await this.#run(attempt, null, Math.max(restore.timeline, prepared.timeline + 1));
     await refuseLaterWrites(this.#member, restore.source, attempt.aborter.signal);
     this.#tell(attempt, { final: true });
   }
 
   async #run(attempt: Attempt, source: PreparationJob['source'], timeline: number): Promise<void> {
-    const { place, orders, storage, environment } = this.#member;
-    const { secrets } = environment;
+    const { storage, environment } = this.#member;
     const job: PreparationJob = {
+      ...(await preparationJob(this.#member)),
       source,
-      home: orders.restore?.home ?? '',
-      cluster: place.cluster,
-      group: place.group,
       dir: storage.preparedDir(attempt.suffix),
       room: await storage.preparedRoom(attempt.suffix),
-      logFile: join(place.homeDir, 'log', 'restore.log'),
       timeline,
-      ...(await systemToPrepare(this.#member)),
-      secrets,
-      archiveSlots: ('slots' in orders.goal ? (orders.goal.slots ?? []) : []).filter(isArchiveSlot),
     };
     const made = await environment.machine.prepareRestore(job, attempt.aborter.signal, (news) =>
       this.#tell(attempt, news),
     );
     const { backup, subscriptions, repository } = attempt.report.prepared ?? made;
-    attempt.secrets = secrets;
+    attempt.secrets = job.secrets;
     this.#tell(attempt, {
       doing: 'wait for the switch',
       detail: '',

@@ -1,31 +1,10 @@
-/** What the preparation of kept data has to know and check if they are of another major version. */
-import type { Engine } from '../../engine/find.ts';
+/** What the preparation of kept data has to check if they are of another major version. */
 import type { RestoreSource } from '../../model/restore.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Member } from './member.ts';
 
 const STOPPED_POLL_MS = 20;
 const ACCEPT = '`pgorbit upgrade --rollback --accept-loss`';
-
-/** The engine and the system identifier of the data that a restore prepares. */
-export async function systemToPrepare({
-  orders,
-  place,
-  environment,
-}: Member): Promise<{ engine: Engine; systemIdentifier: string }> {
-  const { wanted, home = '' } = orders.restore ?? {};
-  const system = wanted?.source.kind === 'kept' ? wanted.source.system : undefined;
-  return system === undefined
-    ? { engine: orders.engine, systemIdentifier: orders.systemIdentifier ?? '' }
-    : {
-        engine: await environment.machine.formerEngine(
-          system.engine,
-          { home, cluster: place.cluster, host: place.host },
-          orders.spec,
-        ),
-        systemIdentifier: system.systemIdentifier,
-      };
-}
 
 /**
  * Only the primary is certain to have every commit. In the step `stop`, this waits until its server

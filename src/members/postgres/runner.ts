@@ -165,7 +165,8 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     report.disk = this.disk.report;
     if (member.orders.derived !== undefined) report.derivedSettings = member.orders.derived;
     if (this.keptData !== undefined) report.keptData = this.keptData;
-    if (this.#preparation.report !== undefined) report.restore = this.#preparation.report;
+    const restore = member.delta.report ?? this.#preparation.report;
+    if (restore !== undefined) report.restore = restore;
     if (this.#finisher.report !== undefined) report.upgrade = this.#finisher.report;
     return Object.assign(report, this.#ports.found);
   }

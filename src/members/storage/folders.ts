@@ -96,7 +96,9 @@ export abstract class Folders {
     const replaced = this.orders().record.replaced?.find((one) => incarnation <= one.incarnation);
     if (replaced !== undefined) return this.moveAside(`${REPLACED}${replaced.number}`, false);
     if (kept === undefined || incarnation > kept.incarnation)
-      return this.moveAside(`${ASIDE}${incarnation}`, true);
+      return incarnation <= (this.orders().record.givenUp ?? 0)
+        ? this.discard()
+        : this.moveAside(`${ASIDE}${incarnation}`, true);
     const taken = new Set(await this.asides());
     let { number } = kept;
     while (taken.has(`${KEPT}${number}`)) number += 1;

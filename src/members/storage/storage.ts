@@ -76,7 +76,7 @@ export interface MemberStorage {
   /**
    * Makes room for new data. The present ones remain until dropAside(). This includes data whose
    * rewind was interrupted: their WAL may contain commits that no other member has. Only an
-   * unfinished copy of another member's data is deleted.
+   * unfinished copy of another member's data is deleted, and data that a delta restore has given up.
    * @param kept data up to this incarnation remain until a person deletes them, or until remove()
    */
   setAside(kept?: MemberRecord['kept']): Promise<void>;

@@ -65,6 +65,7 @@ export const sitting: Sitting = {
         { at: '--in-place', values: AT_MOMENT, answer: 'y', after: HAS_ORDER },
         { at: '--undo', answer: 'y', after: `query 'create table orders as select now()' -d shop` },
         { at: '--discard', answer: 'y' },
+        { at: '--delta', values: AT_MOMENT, answer: 'y', after: HAS_ORDER },
       ],
     },
     {

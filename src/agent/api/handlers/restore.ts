@@ -1,6 +1,6 @@
 /** Answers the calls of common/api/calls/restore.ts. */
 import { requireRelease } from '../../../contract/release.ts';
-import { whyNoUpgrade, whyNotInPlace } from '../../../decide/cluster/restore.ts';
+import { whyNoDelta, whyNoUpgrade, whyNotInPlace } from '../../../decide/cluster/restore.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import { currentStatus } from '../../status/current-status.ts';
 import type { Handlers } from '../handler.ts';
@@ -12,11 +12,14 @@ export const RESTORE_HANDLERS = {
     if (request.action.do !== 'cancel' && cluster !== null) {
       const isMajor = request.action.do === 'upgrade' || request.action.do === 'rollback';
       // An older leading agent would go on deciding as if there were no restore.
+      const { agents } = await currentStatus(agent);
       requireRelease(
-        (await currentStatus(agent)).agents,
+        agents,
         'restore-in-place',
         isMajor ? 'a major upgrade' : 'a restore in place',
       );
+      const isDelta = request.action.do === 'begin' && request.action.source.delta === true;
+      if (isDelta) requireRelease(agents, 'delta-restore', 'a delta restore');
       if (cluster.document.stopped)
         throw new PgorbitError('state-conflict', 'the cluster was stopped by `pgorbit down`', {
           hint: 'run `pgorbit up` first; the primary need not work',
@@ -24,7 +27,8 @@ export const RESTORE_HANDLERS = {
       const { spec } = cluster.document;
       const refusal =
         (isMajor ? whyNoUpgrade(spec, site !== null) : null) ??
-        whyNotInPlace(spec, request.group, site !== null);
+        whyNotInPlace(spec, request.group, site !== null) ??
+        (isDelta ? whyNoDelta(spec, request.group) : null);
       if (refusal !== null && request.action.do !== 'discard') throw refusal;
     }
     return {

@@ -1,0 +1,51 @@
+/**
+ * Proves without a replay that the WAL reaches a time. Other restores find that out by trying, but a
+ * delta restore has given up the present data by then.
+ */
+import { basename } from 'node:path';
+import { PgorbitError } from '../../system/errors.ts';
+import { awaitComplete, readComplete } from '../archive/complete.ts';
+import { lastTransactionTime } from '../archive/end.ts';
+import type { Chain } from '../chain.ts';
+import type { SystemFolder } from '../repository.ts';
+import { chainOf, type Verdict } from '../verify.ts';
+import { certainEnd, describeTarget, momentOf, type Target } from './target.ts';
+
+/**
+ * @param verdict of checkRestorable(), which has read all WAL, and has judged other kinds of targets
+ * @throws `target-unreachable`, `backup-damaged`
+ */
+export async function checkReachable(
+  system: SystemFolder,
+  { info, chain, problems }: Verdict,
+  target: Target,
+  signal: AbortSignal,
+): Promise<void> {
+  if (target.kind !== 'time' || chain === null) return;
+  const damaged = new Set(problems.map(({ path }) => basename(path)));
+  const first = chain.segments.find(
+    ({ name }) => damaged.has(name) && !chain.missing.includes(name),
+  );
+  const sound = first && first.start <= chain.end ? { ...chain, end: first.start - 1n } : chain;
+  // Recovery stops at the first transaction that ends after the time.
+  if (((await lastTransactionTime(system, info, sound, new Map())) ?? 0) > target.ms) return;
+  const [problem] = problems;
+  if (problem !== undefined)
+    throw new PgorbitError(
+      'backup-damaged',
+      `${describeTarget(target)} may lie beyond the sound WAL: ${problem.message}`,
+      { hint: 'restore to a moment before it, or from another copy of the repository' },
+    );
+  const hasAllCommits = async (one: Chain): Promise<boolean> =>
+    (certainEnd(one, await readComplete(system))?.at ?? 0) >= target.ms;
+  if (await hasAllCommits(chain)) return;
+  const hasCaughtUp = await awaitComplete(system, target.ms, signal);
+  if (hasCaughtUp && (await hasAllCommits(await chainOf(system, info, momentOf(target))))) return;
+  throw new PgorbitError(
+    'target-unreachable',
+    `${describeTarget(target)} lies beyond the archived WAL`,
+    {
+      hint: 'if that is recent, try again when `pgorbit status` shows that the archive has caught up; otherwise restore to an earlier target, or to latest',
+    },
+  );
+}
