@@ -172,6 +172,20 @@ export const SECTIONS: Record<string, Section> = {
     ],
   },
   backup: { command: 'backup --steps pgbench --scales 100', tables: [BACKUP] },
+  delta: {
+    command: 'backup --steps delta',
+    tables: [
+      {
+        by: { GB: 'gb' },
+        cells: {
+          pgBackRest: of('deltaS', { way: 'pgBackRest' }),
+          pgorbit: of('deltaS', { way: 'pgorbit' }),
+          ratio: over(of('deltaS', { way: 'pgorbit' }), of('deltaS', { way: 'pgBackRest' })),
+          "pgorbit's verification": of('verifyS'),
+        },
+      },
+    ],
+  },
   merge: {
     command: 'merge --sizes 1',
     tables: [
