@@ -191,14 +191,20 @@ step('a rule or a setting that it cannot apply is refused', async () => {
 step('all pools together keep to the share of connections', async () => {
   const uris = [uriVia('h2'), uriVia('h2').replace(/\/postgres$/, '/shop')];
   await initialise(uris[1]!, 1);
-  const loads = uris.map((uri) => startLoad(uri, { clients: 12, forSeconds: 600 }));
+  const loads = [];
   const pools = async () => {
     const client = await connectTo(via('h2', { database: 'pgbouncer' }));
     const { rows } = await client.query('show pools').finally(() => drop(client));
     const busy = rows.filter((row) => row.user === admin.user && Number(row.cl_waiting) > 0);
-    return [busy.length, busy.reduce((sum, row) => sum + Number(row.sv_active), 0) <= 8];
+    return busy.map((row) => Number(row.sv_active));
   };
-  await expect.poll(pools, WAIT).toEqual([2, true]);
+  // So many clients leave no connection idle, which PgBouncer would close by itself.
+  loads.push(startLoad(uris[0]!, { clients: 24, forSeconds: 600 }));
+  await expect.poll(async () => (await pools())[0], WAIT).toBeGreaterThan(4);
+  loads.push(startLoad(uris[1]!, { clients: 12, forSeconds: 600 }));
+  await expect
+    .poll(async () => (await pools()).map((active) => active <= 4), WAIT)
+    .toEqual([true, true]);
   for (const load of loads) expect((await load.stop()).errors).toEqual([]);
 });
 

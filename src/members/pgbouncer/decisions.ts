@@ -56,3 +56,16 @@ export function poolSize(connections: number, demands: readonly number[]): numbe
   }
   return connections;
 }
+
+/**
+ * To shrink a busy pool costs all its connections. So pools do not grow by a tenth or less, which a
+ * client that comes and goes would take away again.
+ */
+export const steadySize = (
+  connections: number,
+  current: number | undefined,
+  fitting: number,
+): number =>
+  current !== undefined && fitting > current && fitting - current <= connections / 10
+    ? current
+    : fitting;

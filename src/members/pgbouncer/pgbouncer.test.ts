@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { pgBouncerRules } from '../../engine/pgbouncer-rules.ts';
-import { phaseOf, poolSize, type Situation } from './decisions.ts';
+import { phaseOf, poolSize, steadySize, type Situation } from './decisions.ts';
 import { SUPERVISOR, userList, usersIn } from './files.ts';
 
 const usual: Situation = {
@@ -40,6 +40,15 @@ test.each([
   [Array.from({ length: 40 }, () => 5), 1],
 ])('pools that want %j of 27 connections may have %i each', (demands, size) => {
   expect(poolSize(27, demands)).toBe(size);
+});
+
+test.each([
+  [undefined, 27, 27],
+  [27, 26, 26],
+  [25, 27, 25],
+  [13, 27, 27],
+])('pools of %s of 27 connections, of which %i would fit, get %i', (current, fitting, size) => {
+  expect(steadySize(27, current, fitting)).toBe(size);
 });
 
 test('a role that is gone keeps a line that stays the same, until it returns', () => {

@@ -15,7 +15,7 @@ import { reach } from '../../system/reach.ts';
 import { launch, type WatchedProcess } from '../../system/watched-process.ts';
 import { ClientConnection, UpstreamError } from '../../wire/client.ts';
 import { queryWithin, type TextRow } from '../../wire/rows.ts';
-import { poolSize } from './decisions.ts';
+import { poolSize, steadySize } from './decisions.ts';
 import {
   CHECK_DATABASE,
   filesOf,
@@ -65,6 +65,8 @@ export class PgBouncer {
   #isPaused = false;
   #print: string | undefined;
   #poolSize: number | undefined;
+  /** The databases whose connections were replaced since the size of the pools changed. */
+  readonly #reconnected = new Set<string>();
 
   constructor(config: PgBouncerConfig, place: Place, running: ProcessId | null) {
     this.#config = config;
@@ -187,14 +189,31 @@ export class PgBouncer {
   }
 
   async #share(): Promise<void> {
-    const columns = ['cl_waiting', 'sv_active', 'sv_idle', 'sv_used', 'sv_tested', 'sv_login'];
-    const demands = (await this.#ask('SHOW POOLS'))
+    const { connections } = this.#config;
+    const columns = ['sv_active', 'sv_idle', 'sv_used', 'sv_tested', 'sv_login'];
+    const pools = (await this.#ask('SHOW POOLS'))
       .filter(({ database }) => database !== CHECK_DATABASE)
-      .map((row) => columns.reduce((sum, name) => sum + Number(row[name]), 0));
-    const size = poolSize(this.#config.connections, demands);
-    if (size !== (this.#poolSize ?? this.#config.connections))
+      .map((row) => ({
+        database: row['database']!,
+        waiting: Number(row['cl_waiting']),
+        held: columns.reduce((sum, name) => sum + Number(row[name]), 0),
+      }));
+    const fitting = poolSize(
+      connections,
+      pools.map(({ held, waiting }) => held + waiting),
+    );
+    const size = steadySize(connections, this.#poolSize, fitting);
+    if (size !== this.#poolSize) {
       await this.#ask(`SET default_pool_size = ${size}`);
+      this.#reconnected.clear();
+    }
     this.#poolSize = size;
+    // PgBouncer shrinks a pool by closing idle connections, and one with waiting clients has none.
+    for (const { database, waiting, held } of pools)
+      if (waiting > 0 && held > size && !this.#reconnected.has(database)) {
+        await this.#ask(`RECONNECT ${pgBouncerWord(database)}`);
+        this.#reconnected.add(database);
+      }
   }
 
   async #ask(command: string): Promise<TextRow[]> {
