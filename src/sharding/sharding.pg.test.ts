@@ -312,6 +312,22 @@ describeEngines(suiteVersions(15), (engine, version) => {
     expect(await ask('select count(*) from t')).toContain('(90)');
   });
 
+  it.runIf(!isCitus)("gives datanodes each client's application_name", async () => {
+    const sql = "select distinct current_setting('application_name') || left(name, 0) from t";
+    const names = ['billing', 'mail', 'Büro'];
+    const sessions = await Promise.all(
+      names.map((application_name) => shards.connect({ application_name })),
+    );
+    for (const session of [...sessions, ...sessions])
+      expect(await value(session, sql)).toBe(await value(session, 'show application_name'));
+    expect(await value(sessions[1]!, sql)).toBe('mail');
+    await sessions[0]!.query("set application_name = 'audit'");
+    expect(await value(sessions[0]!, `${sql} where id = 5`)).toBe('audit');
+    await sessions[0]!.query('reset application_name');
+    expect(await value(sessions[0]!, `${sql} where id = 5`)).toBe('billing');
+    await Promise.all(sessions.map((session) => session.end()));
+  });
+
   it('leaves a slow datanode unchanged when the statement has failed on another', async () => {
     const session = await shards.connect({ application_name: 'without connections' });
     // Connect the session to one datanode only, so that the UPDATE reaches the others later.
@@ -496,7 +512,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
         // If the gtm had forwarded the statement, application_name would be that of Citus.
         const sql = "select current_setting('application_name') from k where id = $1";
         for (const { id } of (await client.query<{ id: string }>('table k')).rows)
-          expect(await value(client, sql, [id])).toMatch(/^pgorbit/);
+          expect(await value(client, sql, [id])).not.toMatch(/^citus/);
         await client.query('drop table k');
       }
     },
@@ -522,7 +538,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
         expect(await name).toBe('announced');
         await listener.query('unlisten *');
         const sender = "select current_setting('application_name') from t where id = 7";
-        expect(await value(listener, sender)).toMatch(/^pgorbit/);
+        expect(await value(listener, sender)).not.toMatch(/^citus/);
       } finally {
         await Promise.all([committer.end(), listener.end()]);
       }

@@ -6,26 +6,38 @@ import type { Backend } from '../../router/servers/backend.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
 import { MAP_SETTING } from '../catalog/datanode.sql.ts';
 
+/** The first key of the advisory lock that marks a session's connections to datanodes. */
+const MARK = 0x70676f73;
+
 /**
- * The application_name of a session's connections to datanodes. The ID of the session's process on
- * the gtm follows.
+ * Shows all coordinators whose connection this is.
+ * @param pid the ID of the session's process on the gtm
  */
-export const SESSION_NAME = 'pgorbit session ';
+export const marking = (pid: number): string =>
+  `select pg_catalog.pg_advisory_unlock_all(), pg_catalog.pg_try_advisory_lock_shared(${MARK}, ${pid})`;
+
+/** The processes, each with its mark. A coordinator of 0.4.0 puts that into the application_name. */
+const MARKED = `with marked as (
+  select pid, usename, query, wait_event_type, coalesce(objid::pg_catalog.text,
+    pg_catalog.substring(application_name, '^pgorbit session ([0-9]+)$')) as mark
+  from pg_catalog.pg_stat_activity left join (
+    select pid as holder, objid from pg_catalog.pg_locks where classid operator(pg_catalog.=) ${MARK}
+      and locktype operator(pg_catalog.=) 'advisory' and objsubid operator(pg_catalog.=) 2
+  ) as marks on holder operator(pg_catalog.=) pid)`;
 
 const LOOK_MS = 500;
 /** How long a statement must have been running before the coordinator checks for a deadlock. */
 const DEADLOCK_TIMEOUT_MS = 1_000;
 
 /** Returns the sessions that wait for a lock, each with one that holds it, and whether they run DDL. */
-const WAITING = `
-select waiter.pid, waiter.application_name, waiter.usename,
-  holder.pid, holder.application_name, holder.usename,
+const WAITING = `${MARKED}
+select waiter.pid, waiter.mark, waiter.usename, holder.pid, holder.mark, holder.usename,
   pg_catalog.starts_with(waiter.query, 'set local ${MAP_SETTING} ') or exists (
     select from pg_catalog.pg_locks where pid operator(pg_catalog.=) waiter.pid and not granted
       and locktype operator(pg_catalog.=) 'relation' and mode operator(pg_catalog.!~) '^(AccessShare|Row)')
-from pg_catalog.pg_stat_activity as waiter,
+from marked as waiter,
   pg_catalog.unnest(pg_catalog.pg_blocking_pids(waiter.pid)) as blocking(pid)
-  join pg_catalog.pg_stat_activity as holder on holder.pid operator(pg_catalog.=) blocking.pid
+  join marked as holder on holder.pid operator(pg_catalog.=) blocking.pid
 where waiter.wait_event_type operator(pg_catalog.=) 'Lock'`;
 
 /** A session of this coordinator. */
@@ -76,19 +88,17 @@ type Row = (string | null)[];
 type OnNodes = <T>(ask: (backend: Backend, isGtm: boolean) => Promise<T>) => Promise<T[]>;
 
 /** Returns the ID of the session to which a server process belongs. */
-function sessionOf([pid, name, user]: Row, backend: Backend, isGtm: boolean): string {
+function sessionOf([pid, mark, user]: Row, backend: Backend, isGtm: boolean): string {
   if (isGtm) return `${pid} ${user}`;
   // The leading space marks a process that is no coordinator's session, and so cannot be a victim.
-  return name?.startsWith(SESSION_NAME)
-    ? `${name.slice(SESSION_NAME.length)} ${user}`
-    : ` ${backend.connection.where} ${pid}`;
+  return mark == null ? ` ${backend.connection.where} ${pid}` : `${mark} ${user}`;
 }
 
 /** Whether a session waits for a lock. Unlike in WAITING, the holder may be prepared. */
 export async function waitsForLock(id: string, onNodes: OnNodes): Promise<boolean> {
   const answers = await onNodes(async (backend, isGtm) => {
     const rows = await backend.run(
-      `select pid, application_name, usename from pg_catalog.pg_stat_activity
+      `${MARKED} select pid, mark, usename from marked
       where wait_event_type operator(pg_catalog.=) 'Lock'`,
     );
     return rows.some((row) => sessionOf(row, backend, isGtm) === id);

@@ -48,10 +48,10 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     await expect.poll(() => on(node, sql)).toBe('true');
   };
   const processOnDn2 = async (client: Client) => {
-    const name = `pgorbit session ${String(await value(client, 'select pg_backend_pid()'))}`;
+    const pid = Number(await value(client, 'select pg_backend_pid()'));
     await client.query('select from t where id = 1');
     return Number(
-      await on('dn2', `select pid from pg_stat_activity where application_name = '${name}'`),
+      await on('dn2', `select pid from pg_locks where locktype = 'advisory' and objid = ${pid}`),
     );
   };
   const resume = () => {

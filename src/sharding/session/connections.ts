@@ -20,7 +20,7 @@ import type { Effects } from '../../router/sql/stored-code.ts';
 import { FUNCTION_CALL, type Traits } from '../../router/sql/traits.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { MAP_SETTING } from '../catalog/datanode.sql.ts';
-import { SESSION_NAME } from '../commit/deadlocks.ts';
+import { marking } from '../commit/deadlocks.ts';
 import { GTM } from '../nodes.ts';
 import { DatanodeSettings } from './datanode-settings.ts';
 import { SYNC } from './exchange.ts';
@@ -63,6 +63,8 @@ export class Connections implements LineHolder {
   datanodeDefaults: Record<string, string> = {};
   /** The ID of the session's process on the gtm, which identifies it among all coordinators. */
   pid = 0;
+  /** The application_name of the session's login, if a connection may have begun with another. */
+  #name: string | undefined;
   /** Whether the connection to the gtm was lost since the session's view was last read. */
   hasLostGtm = false;
   /** Work that decides whether the session keeps its connections, or goes on at all. */
@@ -190,6 +192,7 @@ export class Connections implements LineHolder {
 
   #take(gtm: Backend): Line {
     this.pid = gtm.connection.pid;
+    this.#name = gtm.borrowedName ?? gtm.initialName;
     const line = this.#add(GTM, gtm);
     // A server process checks the version of the map only once per table (datanode.sql.ts), so one
     // that another session has used might not refuse an outdated map.
@@ -251,7 +254,7 @@ export class Connections implements LineHolder {
     backend.state = null;
     await (this.datanodeSettings.applyLocally(backend, wanted.settings) ??
       Promise.all([
-        backend.run('reset session authorization; reset role; reset all'),
+        backend.run(`reset session authorization; reset role; reset all; ${marking(this.pid)}`),
         restoreState(backend, wanted),
       ]));
     backend.state = wanted;
@@ -260,8 +263,13 @@ export class Connections implements LineHolder {
   get #wanted(): SessionState {
     const { state, pid } = this;
     if (this.#applied.of !== state || this.#applied.pid !== pid) {
-      const name = { application_name: SESSION_NAME + pid };
-      const settings = { ...this.datanodeDefaults, ...state.settings, ...name };
+      const settings = {
+        ...(this.#name !== undefined && { application_name: this.#name }),
+        ...this.datanodeDefaults,
+        ...state.settings,
+        // A connection that has another session's mark thus has other settings too.
+        'pgorbit.session': String(pid),
+      };
       this.#applied = { of: state, pid, state: { settings, tie: null } };
     }
     return this.#applied.state;
