@@ -64,6 +64,14 @@ groups:
     expect(await ask('h2', uri, ssl)).toContain('login rejected');
   });
 
+  test("the agent's checks leave no warnings in the log", async () => {
+    const h3 = lab.machine('h3');
+    await h3.cli('status');
+    const { stdout } = await h3.cli('logs', 'pgbouncer@h3');
+    expect(stdout).toContain('process up');
+    expect(stdout).not.toContain('tls_sbufio');
+  });
+
   test('transactions on a primary that loses its power do not keep their connections', async () => {
     expect(await ask('app', uri, 'create table log (i int)')).toBe('');
     const sleepers = [1, 2, 3, 4].map(() => ask('app', uri, 'select pg_sleep(600)'));

@@ -59,6 +59,8 @@ const via = (host: string, more: Partial<Target> = {}) => ({
 });
 const uriVia = (host: string) =>
   `postgresql://${admin.user}:${admin.password}@${addressOf(host)}:${admin.port}/postgres`;
+const metrics = async () =>
+  (await fetch(`http://127.0.86.1:${cluster.firstPort + 5}/metrics`)).text();
 const one = async (client: Client, text: string) =>
   (await client.query({ text, rowMode: 'array' })).rows[0]?.[0];
 
@@ -122,8 +124,6 @@ step('`status`, `logs`, `doctor` and the metrics know it', async () => {
     state: 'ok',
     found: expect.stringMatching(/^1\.\d+/),
   });
-  const metrics = async () =>
-    (await fetch(`http://127.0.86.1:${cluster.firstPort + 5}/metrics`)).text();
   await expect
     .poll(metrics, WAIT)
     .toMatch(
@@ -174,7 +174,12 @@ step('it admits whom the rules and the roles admit, and nobody else', async () =
     expect(await who(name, { password: '' })).toMatch(/authentication failed/);
   }
   await expect.poll(() => who('app', { database: 'shop' }), WAIT).toMatch(/^refused/);
-  await ask(via('h1'), "alter role app password 'new'");
+  // No other client logs in on this host, which would give PgBouncer the new keys.
+  const open = await connectTo(via('h3', { user: 'app', password: 'app' }));
+  await ask(via('h1'), "alter role app password 'new'", 'alter role app set work_mem = 5000');
+  const failure = () => open.query('select').then(() => 'none', String);
+  await expect.poll(failure, { ...WAIT, timeout: 60_000 }).toMatch(/query_wait_timeout/);
+  drop(open);
   await expect.poll(() => who('app', { password: 'new' }), WAIT).toBe('app');
   expect(await who('app')).toMatch(/authentication failed/);
 });
@@ -182,6 +187,10 @@ step('it admits whom the rules and the roles admit, and nobody else', async () =
 step('a rule or a setting that it cannot apply is refused', async () => {
   for (const [text, why] of [
     [manifest('', '', ['host all +staff all reject']), 'PgBouncer cannot apply this rule'],
+    [
+      manifest().replace(`port: ${cluster.firstPort + 2},`, `port: ${cluster.firstPort + 1},`),
+      /port \d+/,
+    ],
     [manifest(', settings: { auth_type: trust }'), 'pgorbit sets `auth_type`'],
     [manifest(', settings: { server_lifetime: soon }'), 'server_lifetime'],
   ] as const)
@@ -237,6 +246,14 @@ step('no client notices a `switchover`, a `restart` or a new supervisor', async 
   );
   drop(slow);
   for (const load of loads) expect(await load.stop()).toMatchObject({ errors: [], failed: 0 });
+});
+
+step('a supervisor that hangs is noticed, and replaced', async () => {
+  await healthy(cluster);
+  const { pid } = companionOf(join(routersDir(cluster.home, 'test', 'h3'), 'main.pgbouncer'))!;
+  signal([pid], 'SIGSTOP');
+  await cluster.cli('switchover', 'n1');
+  await expect.poll(() => ask(via('h3'), 'select pg_is_in_recovery()'), WAIT).toBe('f');
 });
 
 step(
@@ -305,6 +322,7 @@ step('it and a router present an own certificate, and take only a sound renewal'
   await expect(cluster.up(text)).rejects.toThrow('own.crt does not exist');
   const first = await renew();
   await cluster.up(text);
+  await expect.poll(metrics, WAIT).toMatch(/^pgorbit_certificate_expiry\w+\{.*kind="own"/m);
   const open = () =>
     Promise.all(
       [admin.port, firstPort + 10].map((port) =>

@@ -29,16 +29,25 @@ export function connectionsForClients(spec: ClusterSpec, group: GroupSpec): numb
   );
 }
 
-function fittingLimit(spec: ClusterSpec, group: GroupSpec): number {
+/** @param taken the connections that go to others than these `pools` */
+function fittingLimit(
+  spec: ClusterSpec,
+  group: GroupSpec,
+  pools = routerHosts(spec, group).length + pgBouncerHosts(spec, group).length,
+  taken = 0,
+): number {
   const room = connectionsForClients(spec, group);
-  const pools = routerHosts(spec, group).length + pgBouncerHosts(spec, group).length;
-  const share = (room - Math.min(FOR_OTHERS, room / 5)) / pools;
+  const share = (room - Math.min(FOR_OTHERS, room / 5) - taken) / pools;
   return Number.isFinite(share) ? Math.max(FEWEST, Math.floor(share)) : Infinity;
 }
 
 /** The most connections of one PgBouncer. They can change while its clients are connected. */
-export const pgBouncerConnections = (spec: ClusterSpec, group: GroupSpec): number =>
-  group.pgbouncer?.connections ?? Math.min(ROUTER.connections, fittingLimit(spec, group));
+export function pgBouncerConnections(spec: ClusterSpec, group: GroupSpec): number {
+  const ofRouters = routerHosts(spec, group).length * (group.router?.connections ?? 0);
+  const rest = fittingLimit(spec, group, pgBouncerHosts(spec, group).length, ofRouters);
+  const share = Math.max(rest, fittingLimit(spec, group));
+  return group.pgbouncer?.connections ?? Math.min(ROUTER.connections, share);
+}
 
 /**
  * Chooses `connections` for new routers whose manifest leaves it open. The choice never shrinks. It

@@ -17,6 +17,7 @@ import {
   saslResponse,
   sslRequest,
   startup,
+  terminate,
 } from './frontend.ts';
 import type { DetachedSocket } from './forward.ts';
 import { tlsTo, type RemoteTls } from './remote-tls.ts';
@@ -236,6 +237,12 @@ export class ClientConnection {
     if (this.#socket.destroyed) return true;
     this.#socket.write(bytes);
     return this.#socket.writableLength === 0;
+  }
+
+  /** Ends an idle session in the way that no server logs. */
+  end(): void {
+    this.write(terminate());
+    this.destroy();
   }
 
   /** Closes the connection at once. Data still buffered by Node is not sent. */

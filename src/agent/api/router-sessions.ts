@@ -27,7 +27,7 @@ async function ask<T>(
     });
   } finally {
     clearTimeout(timer);
-    connection?.destroy();
+    connection?.end();
   }
 }
 

@@ -132,13 +132,19 @@ async function askPrepared(agent: Sources, report: MemberReport): ReturnType<typ
   return preparedOn({ host, port, ...account });
 }
 
-function certificatesOf({ credentials, serverCertificate }: Sources): MetricFacts['certificates'] {
+function certificatesOf({
+  credentials,
+  serverCertificate,
+  services,
+}: Sources): MetricFacts['certificates'] {
   const { cert, ca } = credentials.identity;
+  const own = services.routers.runners().flatMap(({ certificate }) => certificate.accepted ?? []);
   const all = [
     ['agent', cert],
     ['server', serverCertificate.current?.cert],
     // The first authority is the one that signs.
     ['authority', certificatesIn(ca)[0]],
+    ['own', own.sort((a, b) => expiryOf(a) - expiryOf(b))[0]],
   ] as const;
   return all.flatMap(([kind, pem]) => (pem === undefined ? [] : { kind, expires: expiryOf(pem) }));
 }

@@ -37,7 +37,7 @@ const askRouter = <T>(
   inTime(async (signal) => {
     const connection = await router.connect(ADMIN_DATABASE, signal);
     if (connection === null) return null;
-    signal.addEventListener('abort', () => connection.destroy());
+    signal.addEventListener('abort', () => connection.end());
     if (signal.aborted) connection.destroy();
     return ask(connection);
   });

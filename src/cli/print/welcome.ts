@@ -31,6 +31,8 @@ export function renderWelcome({ status, took, uris, hidden }: Welcome, style: St
       '',
       `It is the standby site of ${follows} and serves reads. Writes go there: \`pgorbit uri --cluster ${follows}\`.`,
     );
+  if (status.groups.some(({ pgbouncers }) => pgbouncers !== undefined))
+    lines.push('', '`pgorbit uri --endpoint pgbouncer` prints the address of PgBouncer.');
   if (hidden) lines.push('', '`pgorbit uri` prints them with the password.');
   for (const { name, zones } of clientGroups(status.groups))
     if (zones !== undefined)

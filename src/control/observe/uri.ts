@@ -71,7 +71,7 @@ export function coordinatorOf(
   throw new PgorbitError('usage', `there is no endpoint ${JSON.stringify(wanted)}`, {
     hint:
       all.length === 0
-        ? 'the group has no coordinators; use `pgorbit uri --endpoint` with rw, ro or split'
+        ? 'the group has no coordinators; use `pgorbit uri --endpoint` with rw, ro, split or pgbouncer'
         : `the coordinators are: ${all.map(({ name }) => name).join(', ')}`,
   });
 }

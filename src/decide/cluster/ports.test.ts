@@ -23,6 +23,12 @@ describe('ports', () => {
     ],
   );
 
+  it('that a member has got are refused for a PgBouncer', () => {
+    const clash = structuredClone(wish);
+    Object.assign(clash.groups['main']!, { pgbouncer: { port: 5433, hosts: ['h1'] } });
+    expect(() => keepPorts(base, clash)).toThrow('port 5433 of 127.0.0.1 would serve PgBouncer');
+  });
+
   it('are kept for the same member on the same host', () => {
     const kept = keepPorts(base, wish, [{ host: 'h1', address: '127.0.0.1', port: 7400 }]);
     expect(Object.values(kept.groups['main']!.members).map((member) => member.port)).toEqual([

@@ -20,7 +20,7 @@ export const FIRST_HEALTH_PORT = 8008;
 
 /**
  * Returns `after` with its unspecified ports filled in from `before` and from `agents`.
- * @throws PgorbitError `port-in-use` if a port of `monitoring` would then have two uses
+ * @throws PgorbitError `port-in-use` if a port of `monitoring`, a router or PgBouncer would then have two uses
  */
 export function keepPorts(
   before: ClusterSpec | null,
@@ -59,7 +59,10 @@ export function keepPorts(
 
 /** No port moves by itself, because load balancers and Prometheus are configured with it. */
 function refuseShared(spec: ClusterSpec): void {
-  for (const { what, address, port } of monitoringPorts(spec))
+  const proxies = Object.values(spec.groups)
+    .flatMap((group) => (group.sharding === undefined ? proxyPorts(spec, group) : []))
+    .map((one) => ({ ...one, address: spec.hosts[one.host]!.address }));
+  for (const { what, address, port } of [...monitoringPorts(spec), ...proxies])
     if (usedPorts(spec, address).filter((other) => other === port).length > 1)
       throw new PgorbitError(
         'port-in-use',

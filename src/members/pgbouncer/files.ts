@@ -50,6 +50,9 @@ const DEFAULTS = {
   tcp_user_timeout: '45000',
 };
 
+/** For PgBouncer, 0 would mean no limit. */
+export const waitSeconds = ({ waitMs }: PgBouncerConfig): number => Math.max(waitMs, 1) / 1000;
+
 const sectionOf = (settings: Record<string, string | number>): string =>
   [
     '[pgbouncer]',
@@ -87,8 +90,7 @@ export function filesOf(
     default_pool_size: connections,
     max_db_connections: connections,
     max_client_conn: config.clients,
-    // 0 would mean no limit.
-    query_wait_timeout: Math.max(config.waitMs, 1) / 1000,
+    query_wait_timeout: waitSeconds(config),
     auth_type: 'hba',
     auth_hba_file: join(folder, 'pg_hba.conf'),
     auth_file: join(folder, USERS),

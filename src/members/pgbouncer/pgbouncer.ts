@@ -15,9 +15,7 @@ import { reach } from '../../system/reach.ts';
 import { launch, type WatchedProcess } from '../../system/watched-process.ts';
 import { ClientConnection, UpstreamError } from '../../wire/client.ts';
 import { queryWithin, type TextRow } from '../../wire/rows.ts';
-import { poolSize, steadySize } from './decisions.ts';
 import {
-  CHECK_DATABASE,
   filesOf,
   INI,
   settingIn,
@@ -28,6 +26,7 @@ import {
   type PgBouncerConfig,
   type Target,
 } from './files.ts';
+import { Pools } from './pools.ts';
 import type { Catalog } from './probe.ts';
 import { kill, writeState } from './state.ts';
 
@@ -64,9 +63,8 @@ export class PgBouncer {
   #needs = { reload: true, resume: true, cleanUp: true };
   #isPaused = false;
   #print: string | undefined;
-  #poolSize: number | undefined;
-  /** The databases whose connections were replaced since the size of the pools changed. */
-  readonly #reconnected = new Set<string>();
+  /** Null after PgBouncer has read its file, or has held clients back. */
+  #pools: Pools | null = null;
 
   constructor(config: PgBouncerConfig, place: Place, running: ProcessId | null) {
     this.#config = config;
@@ -82,6 +80,7 @@ export class PgBouncer {
   async pause(): Promise<void> {
     if (this.#process === null || this.#isPaused) return;
     this.#needs.resume = true;
+    this.#pools = null;
     sendSignal(this.#process.id.pid, 'SIGUSR1');
     // It has handled the signal before it reads the command after this one.
     await this.#ask('SHOW VERSION');
@@ -89,14 +88,17 @@ export class PgBouncer {
     this.#isPaused = true;
   }
 
-  /** Starts or changes PgBouncer, so that it leads to the target. */
-  async open(target: Target, catalog: Catalog): Promise<void> {
+  /**
+   * Starts or changes PgBouncer, so that it leads to the target.
+   * @param answers whether the target has just answered a query
+   */
+  async open(target: Target, catalog: Catalog, answers: boolean): Promise<void> {
     await this.#write(target, catalog);
     if (this.#process === null) await this.#start();
     const needs = this.#needs;
     if (needs.reload) {
       await this.#ask('RELOAD');
-      [needs.reload, this.#poolSize] = [false, undefined];
+      [needs.reload, this.#pools] = [false, null];
     }
     if (catalog.print !== (this.#print ?? catalog.print)) await this.#ask('RECONNECT');
     this.#print = catalog.print;
@@ -105,7 +107,11 @@ export class PgBouncer {
     needs.resume = false;
     if (needs.cleanUp) await this.#cleanUp(target);
     needs.cleanUp = false;
-    await this.#share();
+    this.#pools ??= new Pools(this.#config, (command) => this.#ask(command));
+    // A failure may leave a setting changed.
+    needs.reload = true;
+    await this.#pools.tend(answers);
+    needs.reload = false;
   }
 
   async close(): Promise<void> {
@@ -188,34 +194,6 @@ export class PgBouncer {
       if (paused === '1') await this.#ask(`RESUME ${pgBouncerWord(name!)}`);
   }
 
-  async #share(): Promise<void> {
-    const { connections } = this.#config;
-    const columns = ['sv_active', 'sv_idle', 'sv_used', 'sv_tested', 'sv_login'];
-    const pools = (await this.#ask('SHOW POOLS'))
-      .filter(({ database }) => database !== CHECK_DATABASE)
-      .map((row) => ({
-        database: row['database']!,
-        waiting: Number(row['cl_waiting']),
-        held: columns.reduce((sum, name) => sum + Number(row[name]), 0),
-      }));
-    const fitting = poolSize(
-      connections,
-      pools.map(({ held, waiting }) => held + waiting),
-    );
-    const size = steadySize(connections, this.#poolSize, fitting);
-    if (size !== this.#poolSize) {
-      await this.#ask(`SET default_pool_size = ${size}`);
-      this.#reconnected.clear();
-    }
-    this.#poolSize = size;
-    // PgBouncer shrinks a pool by closing idle connections, and one with waiting clients has none.
-    for (const { database, waiting, held } of pools)
-      if (waiting > 0 && held > size && !this.#reconnected.has(database)) {
-        await this.#ask(`RECONNECT ${pgBouncerWord(database)}`);
-        this.#reconnected.add(database);
-      }
-  }
-
   async #ask(command: string): Promise<TextRow[]> {
     const { host, port } = this.#config.endpoints[0]!;
     try {
@@ -254,7 +232,7 @@ export class PgBouncer {
     this.#admin?.destroy();
     this.#process = this.#admin = null;
     this.#isPaused = false;
-    this.#poolSize = undefined;
+    this.#pools = null;
   }
 }
 

@@ -125,7 +125,7 @@ export class Supervisor {
       );
     if (this.#catalog === null)
       return trouble(`it can't read the roles: ${error?.message ?? 'no answer'}`);
-    await this.#pgbouncer.open(target, this.#catalog);
+    await this.#pgbouncer.open(target, this.#catalog, sighting.state === 'answers');
     return null;
   }
 

@@ -18,6 +18,10 @@ export class OwnCertificate {
     this.#dir = dir;
   }
 
+  get accepted(): string | undefined {
+    return this.#accepted?.cert;
+  }
+
   /** Adds the last certificate that was accepted. Without one, the cluster's is used. */
   addTo(config: RouterConfig): RouterConfig {
     return config.certificate && this.#accepted ? { ...config, ownTls: this.#accepted } : config;

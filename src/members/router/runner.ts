@@ -63,6 +63,7 @@ const LOOK_MS = 5_000;
 /** The pause between rounds while clients can't connect. */
 const WAITING_MS = 200;
 const LOGIN_MS = 3_000;
+const SUPERVISOR_MS = 10_000;
 
 export class RouterRunner {
   readonly certificate: OwnCertificate;
@@ -90,6 +91,8 @@ export class RouterRunner {
   #restarts = false;
   /** The process ID of PgBouncer at the last check. */
   #pgBouncerPid: number | null = null;
+  /** Since when PgBouncer's check has failed, while its supervisor has reported nothing. */
+  #failingSince: number | null = null;
 
   constructor(options: RouterRunnerOptions) {
     this.#options = options;
@@ -239,10 +242,19 @@ export class RouterRunner {
   async #checkPgBouncer(config: RouterConfig): Promise<void> {
     const { process, error } = await readState(this.#options.dir);
     this.#pgBouncerPid = process?.pid ?? null;
+    const failingSince = this.#failingSince ?? performance.now();
+    this.#failingSince = null;
     if (error !== null) throw PgorbitError.fromReport(error);
+    // A supervisor that has not noticed the failures hangs. The next round replaces it.
+    if (performance.now() - failingSince > SUPERVISOR_MS) this.#config = null;
+    else this.#failingSince = failingSince;
     const connection = await this.connect(CHECK_DATABASE, undefined, config, CHECK_APPLICATION);
-    if (connection !== null)
-      await queryWithin(connection, 'select', LOGIN_MS).finally(() => connection.destroy());
+    if (connection === null) return;
+    const sql = 'select pg_catalog.pg_is_in_recovery() as recovers';
+    const [row] = await queryWithin(connection, sql, LOGIN_MS).finally(() => connection.end());
+    if (row?.['recovers'] !== 'f')
+      throw new PgorbitError('operation-failed', 'it leads to a server that is not the primary');
+    this.#failingSince = null;
   }
 
   /** Applies a new configuration, with the router's ports open, or stops the router. */

@@ -19,7 +19,7 @@ export interface MetricFacts {
   archives: ArchiveReport[];
   volumes: { name: string; space: Space | null }[];
   /** `expires` is in milliseconds since 1970. */
-  certificates: { kind: 'agent' | 'server' | 'authority'; expires: number }[];
+  certificates: { kind: 'agent' | 'server' | 'authority' | 'own'; expires: number }[];
 }
 
 export interface AgentFacts {

@@ -28,7 +28,7 @@ export const AGENT_SERIES: Series[] = [
     { ...OF_HOST, kind: ({ kind }) => kind },
     {
       pgorbit_certificate_expiry_timestamp_seconds: [
-        'When a certificate expires. The kind is agent, server or authority.',
+        'When a certificate expires. The kind is agent, server, authority, or own for the first of those that you gave to routers.',
         ({ expires }) => seconds(expires),
       ],
     },

@@ -16,7 +16,7 @@ const MARK = 0x70676f73;
 export const marking = (pid: number): string =>
   `select pg_catalog.pg_advisory_unlock_all(), pg_catalog.pg_try_advisory_lock_shared(${MARK}, ${pid})`;
 
-/** The processes, each with its mark. A coordinator of 0.4.0 puts that into the application_name. */
+/** The processes, each with its mark. A coordinator of an earlier release puts that into the application_name. */
 const MARKED = `with marked as (
   select pid, usename, query, wait_event_type, coalesce(objid::pg_catalog.text,
     pg_catalog.substring(application_name, '^pgorbit session ([0-9]+)$')) as mark

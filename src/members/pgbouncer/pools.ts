@@ -1,0 +1,103 @@
+/** Sizes the pools of a PgBouncer, and ends the clients of those that get no connection. */
+import { pgBouncerWord } from '../../engine/pgbouncer-rules.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import type { TextRow } from '../../wire/rows.ts';
+import { poolSize, steadySize } from './decisions.ts';
+import { CHECK_DATABASE, waitSeconds, type PgBouncerConfig } from './files.ts';
+
+interface Pool {
+  database: string;
+  user: string;
+  waiting: number;
+  /** For how many seconds its first client has waited. */
+  waited: number;
+  /** Its server connections, and those of them that have logged in. */
+  held: number;
+  ready: number;
+}
+
+/** For how long a pool may fail to get any connection. */
+const REFUSED_MS = 3_000;
+/** PgBouncer applies its timeouts three times a second. */
+const TIMEOUTS_MS = 400;
+
+function poolOf(row: TextRow): Pool {
+  const states = ['sv_active', 'sv_idle', 'sv_used', 'sv_tested'];
+  const ready = states.reduce((sum, name) => sum + Number(row[name]), 0);
+  return {
+    database: row['database']!,
+    user: row['user']!,
+    waiting: Number(row['cl_waiting']),
+    waited: Number(row['maxwait']),
+    held: ready + Number(row['sv_login']),
+    ready,
+  };
+}
+
+export class Pools {
+  readonly #config: PgBouncerConfig;
+  readonly #ask: (command: string) => Promise<TextRow[]>;
+  #size: number | undefined;
+  /** The databases whose connections were replaced since the size changed. */
+  readonly #reconnected = new Set<string>();
+  /** Since when each pool has had waiting clients, room for a connection, and none. */
+  #emptySince = new Map<string, number>();
+
+  constructor(config: PgBouncerConfig, ask: (command: string) => Promise<TextRow[]>) {
+    this.#config = config;
+    this.#ask = ask;
+  }
+
+  /** @param answers whether the primary is known to answer */
+  async tend(answers: boolean): Promise<void> {
+    const pools = (await this.#ask('SHOW POOLS'))
+      .filter(({ database }) => database !== CHECK_DATABASE)
+      .map(poolOf);
+    await this.#resize(pools);
+    await this.#endRefused(answers ? pools : []);
+  }
+
+  async #resize(pools: readonly Pool[]): Promise<void> {
+    const { connections } = this.#config;
+    const demands = pools.map(({ held, waiting }) => held + waiting);
+    const size = steadySize(connections, this.#size, poolSize(connections, demands));
+    if (size !== this.#size) {
+      await this.#ask(`SET default_pool_size = ${size}`);
+      this.#reconnected.clear();
+    }
+    this.#size = size;
+    // PgBouncer shrinks a pool by closing idle connections, and one with waiting clients has none.
+    for (const { database, waiting, held } of pools)
+      if (waiting > 0 && held > size && !this.#reconnected.has(database)) {
+        await this.#ask(`RECONNECT ${pgBouncerWord(database)}`);
+        this.#reconnected.add(database);
+      }
+  }
+
+  /**
+   * If the server refuses a pool's logins, as after a change of password, PgBouncer tries on until
+   * `query_wait_timeout`. No command of 1.18 ends single clients, so that setting is lowered for a
+   * moment, to a time that the clients of other pools have not waited.
+   */
+  async #endRefused(pools: readonly Pool[]): Promise<void> {
+    const now = performance.now();
+    const keyOf = ({ database, user }: Pool): string => JSON.stringify([database, user]);
+    const hasRoom = ({ database }: Pool): boolean =>
+      pools.reduce((sum, one) => sum + (one.database === database ? one.held : 0), 0) <
+      this.#config.connections;
+    const empty = pools.filter((one) => one.waiting > 0 && one.ready === 0 && hasRoom(one));
+    this.#emptySince = new Map(
+      empty.map(keyOf).map((key) => [key, this.#emptySince.get(key) ?? now]),
+    );
+    // A login that is under way may only be slow.
+    const refused = empty.filter(
+      (one) => one.held === 0 && now - this.#emptySince.get(keyOf(one))! >= REFUSED_MS,
+    );
+    const others = pools.filter((one) => !refused.includes(one));
+    const timeout = 2 + Math.max(0, ...others.map(({ waited }) => waited));
+    if (!refused.some(({ waited }) => waited >= timeout)) return;
+    await this.#ask(`SET query_wait_timeout = ${timeout}`);
+    await sleep(TIMEOUTS_MS);
+    await this.#ask(`SET query_wait_timeout = ${waitSeconds(this.#config)}`);
+  }
+}
