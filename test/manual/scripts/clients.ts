@@ -8,7 +8,7 @@ const PSQL = 'psql "$(pgorbit uri)"';
 const NO_SSH = 'The machines have no SSH server.';
 
 export const sitting: Sitting = {
-  programs: ['curl', '/usr/sbin/pgbouncer'],
+  programs: ['curl', 'pgbouncer'],
   scripts: [
     {
       page: 'docs/guide/router.md',
