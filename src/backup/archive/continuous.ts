@@ -317,6 +317,8 @@ export class Behind {
   /** Notes that the source has WAL up to `sourceEnd`, and that it is archived up to `archived`. */
   saw(sourceEnd: Lsn, archived: Lsn): void {
     const now = this.#now();
+    // After a restore the WAL ends earlier, and what lay beyond is never archived.
+    while ((this.#ahead.at(-1)?.end ?? 0n) > sourceEnd) this.#ahead.pop();
     while (this.#ahead[0] !== undefined && this.#ahead[0].end <= archived)
       this.#currentAt = this.#ahead.shift()!.at;
     if (sourceEnd <= archived) this.#currentAt = now;

@@ -54,4 +54,14 @@ describe('the lag of an archive', () => {
     behind.saw(40n, 40n);
     expect(behind.currentAt).toBe(4000);
   });
+
+  it('does not wait for WAL that a restore has abandoned', () => {
+    let now = 1000;
+    const behind = new Behind(() => now);
+    behind.saw(900n, 10n);
+    now = 2000;
+    behind.saw(20n, 10n);
+    behind.saw(30n, 20n);
+    expect(behind.currentAt).toBe(2000);
+  });
 });

@@ -1,6 +1,6 @@
 /**
- * Proves without a replay that the WAL reaches a time. Other restores find that out by trying, but a
- * delta restore has given up the present data by then.
+ * Proves without a replay that the WAL reaches a time. By the end of a replay, a delta restore has
+ * given up the present data, and it is too late to choose another repository.
  */
 import { basename } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';
@@ -12,7 +12,7 @@ import { chainOf, type Verdict } from '../verify.ts';
 import { certainEnd, describeTarget, momentOf, type Target } from './target.ts';
 
 /**
- * @param verdict of checkRestorable(), which has read all WAL, and has judged other kinds of targets
+ * @param verdict of checkRestorable(), which has judged other kinds of targets
  * @throws `target-unreachable`, `backup-damaged`
  */
 export async function checkReachable(

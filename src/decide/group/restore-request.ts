@@ -8,6 +8,7 @@ import {
 import { purposeOf } from '../../model/upgrade.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Context } from './context.ts';
+import { archivesWithout, missedByDelta } from './restore-archives.ts';
 import { finish } from './finish.ts';
 import { endRestore, failRestore, PATIENCE_MS, preparationOf } from './restore.ts';
 import { newestTimeline, nextTimeline } from './timelines.ts';
@@ -186,6 +187,14 @@ function stopWriters(context: Context, restore: Restore, at: string): void {
     const { timeline } = prepared;
     return context.change({ restore: { ...restore, step: 'stop', prepared, at, timeline } });
   }
+  const failing = archivesWithout(context, (report) => report?.error == null);
+  const missed = missedByDelta(context, restore, prepared, failing);
+  if (missed.length > 0 && context.report(context.record.primary ?? '')?.inRecovery === false)
+    return void failRestore(context, {
+      code: 'unsafe',
+      message: `archiving to ${missed.join(' and ')} fails, and --delta would overwrite the last WAL`,
+      hint: '`pgorbit status` shows why; --repo selects another repository, and without --delta, the present data are kept',
+    });
   // After a failover during the preparation, the data need one more timeline.
   const newest = newestTimeline(context.record, context.input.seen);
   const isOvertaken = newest > restore.timeline && newest >= prepared.timeline;

@@ -150,6 +150,48 @@ describe('a delta restore', () => {
     expect(scene.record!.restores).toBeUndefined();
   });
 
+  describe('with two repositories, of which only /a has the last WAL', () => {
+    const withTwo = (text: string, repository: string, error: object | null = null): Scene => {
+      const scene = new Scene();
+      const archives = ['/a', '/b'].map((to) => ({ to, source: null, hosts: null, flushMs: 0 }));
+      const [a, b] = archives.map(({ to }) => ({ to, host: 'h1', epoch: 1, sources: [] }));
+      Object.assign(scene.spec, {
+        archive: archives[0],
+        repositories: archives.map((archive) => ({ archive })),
+      });
+      Object.assign(scene.record!, { archive: a, otherArchives: [b] });
+      const input = scene.input.bind(scene);
+      scene.input = () =>
+        ({
+          ...input(),
+          archive: { ...a, ...END, error: null },
+          otherArchives: [{ ...b, timeline: 1, lsn: '0/800', error }],
+        }) as never;
+      ask(scene, DELTA);
+      const report = ready(scene.record!.restore!.timeline);
+      Object.assign(report.prepared!, { repository, target: { text, archiveSlots: [] } });
+      scene.report('n1', { restore: report });
+      ask(scene, { do: 'switch', id: 'op', at: 'now' });
+      return scene;
+    };
+
+    it.each([
+      ['end', '/a', 1],
+      ['end', '/b', undefined],
+      ['end', '/copy', undefined],
+      ['0/700', '/b', 1],
+    ])('to %s from %s makes %s restore', (text, repository, restores) => {
+      const scene = withTwo(text, repository);
+      scene.report('n1', STOPPED).decide();
+      expect(scene.wait(61_000).restores).toBe(restores);
+    });
+
+    it('does not stop the primary if the archiver that it needs fails', () => {
+      const { record } = withTwo('end', '/b', { code: 'no-space', message: 'full' });
+      expect(record!.results[0]).toMatchObject({ ok: false, error: { code: 'unsafe' } });
+    });
+  });
+
   it('lets the other members keep their data if the primary did not stop cleanly', () => {
     const scene = stopping(undefined, DELTA);
     scene.report('n1', { ...down(false), reached: 'stop' }).decide();

@@ -22,8 +22,10 @@ import { hasStopped, writersOf } from './restore-goals.ts';
 import { withTimelines } from './timelines.ts';
 import { changeSystem, haveReplayed, mayStop, whyUpgradeFails } from './upgrade.ts';
 import { arePromisesAFence, voterSets } from './witnesses.ts';
-import { archiverIndex, repositoriesOf } from '../../model/repositories.ts';
+import { repositoriesOf } from '../../model/repositories.ts';
+import type { ArchiveReport } from '../../model/report.ts';
 import { archiveReports } from './archive.ts';
+import { archivesWithout, missedByDelta } from './restore-archives.ts';
 
 /** How long the preparing agent may be silent, and prepared data wait for the user's command. */
 export const PATIENCE_MS = 60_000;
@@ -165,18 +167,19 @@ function awaitWriters(context: Context, restore: Restore): boolean {
   if (running !== undefined) return false;
   const end = context.report(context.record.primary ?? '')?.stoppedAt ?? null;
   const waited = context.heldFor(`archive:${restore.id}`, true);
-  const archived = whichHaveArchived(context, end);
-  const isArchived = !archived.includes(false);
+  const lacking = archivesWithout(context, (report) => hasArchived(report, end));
+  const isArchived = lacking.length === 0;
   const isUpgrade = restore.source.kind === 'upgrade';
   if (isUpgrade && (end === null || !haveReplayed(context, restore, end))) return false;
-  const overwritesEnd = isDelta(restore.source) && end !== null && !archived.includes(true);
+  const missed = missedByDelta(context, restore, restore.prepared, lacking);
+  const overwritesEnd = end !== null && missed.length > 0;
   const flushMs = Math.max(0, ...repositoriesOf(context.spec).map((one) => one.archive.flushMs));
   if (!isArchived && waited < (overwritesEnd ? DELTA_ARCHIVE_MS : ARCHIVE_MS) + flushMs)
     return false;
   if (!isArchived && overwritesEnd)
     return failRestore(context, {
       code: 'unsafe',
-      message: `the archive lacks the last WAL, up to ${end.lsn}, which --delta would overwrite`,
+      message: `the archive ${missed.join(' and ')} lacks the last WAL, up to ${end.lsn}, which --delta would overwrite`,
       hint: '`pgorbit status` shows what holds the archive up; without --delta, the present data are kept',
     });
   const { prepared, final } = preparationOf(context, restore) ?? {};
@@ -188,7 +191,10 @@ function awaitWriters(context: Context, restore: Restore): boolean {
       level: 'warning',
       kind: 'restore-unarchived',
       operation: restore.id,
-      message: `the archive may lack the last WAL from before the ${purposeIn(context)}; ${isDelta(restore.source) ? 'only the data that other members keep may' : 'the kept data'} have it`,
+      message:
+        lacking.length < repositoriesOf(context.spec).length
+          ? `${lacking.join(' and ')} may lack the last WAL from before the ${purposeIn(context)}; another repository has it`
+          : `the archive may lack the last WAL from before the ${purposeIn(context)}; ${isDelta(restore.source) ? 'only the data that other members keep may' : 'the kept data'} have it`,
     });
   giveUp(context, { ...restore, prepared, timeline: prepared.timeline }, end);
   return true;
@@ -209,12 +215,9 @@ function seemsDown(context: Context, name: string): boolean {
 }
 
 /** Without a clean stop it is not known where the WAL ends, so the archiver gets all its time. */
-function whichHaveArchived(context: Context, end: WalPosition | null): boolean[] {
-  return repositoriesOf(context.spec).map(({ archive }) => {
-    const index = Math.max(0, archiverIndex(context.record, archive.to));
-    const { timeline = null, lsn = null } = archiveReports(context)[index] ?? {};
-    return end !== null && timeline !== null && lsn !== null && covers({ timeline, lsn }, end);
-  });
+function hasArchived(report: ArchiveReport | null, end: WalPosition | null): boolean {
+  const { timeline = null, lsn = null } = report ?? {};
+  return end !== null && timeline !== null && lsn !== null && covers({ timeline, lsn }, end);
 }
 
 /** @param end where the primary's WAL ends, if it was shut down cleanly */

@@ -116,6 +116,8 @@ export type Wish = keyof typeof TABLE;
 const HINTS: Partial<Record<Hold, string>> = {
   adoption: 'run `pgorbit adopt --finish` first',
   lock: 'wait until it has ended and try again; if it was killed, its lock expires after 15 s',
+  'new-data':
+    'try again when it has ended, which `pgorbit status` shows; if its member fails, or its host has been silent for a minute, another restore takes its place',
   draining:
     'try again when it has ended; `pgorbit up` waits for it, and `pgorbit up` with the former manifest cancels it',
 };

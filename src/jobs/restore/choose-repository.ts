@@ -1,13 +1,14 @@
 /** Finds the first of a group's repositories that can reach a target. Only that one is then read. */
 import { readComplete } from '../../backup/archive/complete.ts';
-import { lastTransactionTime, withExactEnd } from '../../backup/archive/end.ts';
+import { withExactEnd } from '../../backup/archive/end.ts';
 import { readDescriptions, readTimelines } from '../../backup/holdings.ts';
 import { ifDamaged } from '../../backup/info.ts';
 import { readOwner } from '../../backup/owner.ts';
 import type { SystemFolder } from '../../backup/repository.ts';
 import { type Aim, type Extent, rankRepositories } from '../../backup/restore/ranking.ts';
+import { checkReachable } from '../../backup/restore/reachable.ts';
 import { checkRestorable } from '../../backup/restore/restore.ts';
-import { describeTarget, parseTarget, type Target } from '../../backup/restore/target.ts';
+import { parseTarget, type Target } from '../../backup/restore/target.ts';
 import { chooseInSuccession, lastSuccession, relativesOf } from '../../backup/succession.ts';
 import { chainOf } from '../../backup/verify.ts';
 import type { Control } from '../../common/control.ts';
@@ -144,12 +145,6 @@ export async function requireReach(
   { system, info }: StoredBackup,
   target: Target,
 ): Promise<void> {
-  const chain = (await checkRestorable(system, info, target, { signal, reads: false })).chain!;
-  const [missing] = chain.missing;
-  if (target.kind !== 'time' || missing === undefined) return;
-  if (((await lastTransactionTime(system, info, chain, new Map())) ?? 0) <= target.ms)
-    throw new PgorbitError(
-      'target-unreachable',
-      `WAL segment ${missing} is missing, and may have commits from before ${describeTarget(target)}`,
-    );
+  const verdict = await checkRestorable(system, info, target, { signal, reads: false });
+  await checkReachable(system, verdict, target, signal);
 }

@@ -11,9 +11,17 @@ export const sitting: Sitting = {
   programs: ['curl', 'pgbouncer'],
   scripts: [
     {
-      page: 'docs/guide/router.md',
+      page: 'docs/guide/pgbouncer.md',
       given: `for i in 1 2 3 4; do ip address add 10.0.0.$i dev lo; done
         echo '${MANIFEST}' >pgorbit.yaml`,
+      notes: [
+        { at: 'pgbouncer: true', addTo: ['pgorbit.yaml'], after: 'pgorbit up' },
+        { at: 'show pools', shows: /cl_waiting/ },
+        { at: 'logs', shows: /process up/ },
+      ],
+    },
+    {
+      page: 'docs/guide/router.md',
       notes: [
         { at: 'router: true', addTo: ['pgorbit.yaml'], after: 'pgorbit up' },
         { at: 'idle_timeout', addTo: ['pgorbit.yaml'], after: 'pgorbit up' },
@@ -30,14 +38,6 @@ export const sitting: Sitting = {
             healthy
           done`,
         },
-      ],
-    },
-    {
-      page: 'docs/guide/pgbouncer.md',
-      notes: [
-        { at: 'pgbouncer: true', addTo: ['pgorbit.yaml'], after: 'pgorbit up' },
-        { at: 'show pools', shows: /cl_waiting/ },
-        { at: 'logs', shows: /process up/ },
       ],
     },
     {
