@@ -100,17 +100,17 @@ export class PgBouncer {
       await this.#ask('RELOAD');
       [needs.reload, this.#pools] = [false, null];
     }
-    if (catalog.print !== (this.#print ?? catalog.print)) await this.#ask('RECONNECT');
-    this.#print = catalog.print;
+    const pools = (this.#pools ??= new Pools(this.#config, (command) => this.#ask(command)));
+    if (catalog.print === (this.#print ?? catalog.print) || (await pools.reconnect()))
+      this.#print = catalog.print;
     this.#isPaused = false;
     if (needs.resume) await this.#ask('RESUME').catch(ifRefused);
     needs.resume = false;
     if (needs.cleanUp) await this.#cleanUp(target);
     needs.cleanUp = false;
-    this.#pools ??= new Pools(this.#config, (command) => this.#ask(command));
     // A failure may leave a setting changed.
     needs.reload = true;
-    await this.#pools.tend(answers);
+    await pools.tend(answers);
     needs.reload = false;
   }
 

@@ -50,9 +50,7 @@ export class Pools {
 
   /** @param answers whether the primary is known to answer */
   async tend(answers: boolean): Promise<void> {
-    const pools = (await this.#ask('SHOW POOLS'))
-      .filter(({ database }) => database !== CHECK_DATABASE)
-      .map(poolOf);
+    const pools = await this.#read();
     await this.#resize(pools);
     await this.#endRefused(answers ? pools : []);
   }
@@ -68,10 +66,26 @@ export class Pools {
     this.#size = size;
     // PgBouncer shrinks a pool by closing idle connections, and one with waiting clients has none.
     for (const { database, waiting, held } of pools)
-      if (waiting > 0 && held > size && !this.#reconnected.has(database)) {
-        await this.#ask(`RECONNECT ${pgBouncerWord(database)}`);
-        this.#reconnected.add(database);
-      }
+      if (waiting > 0 && held > size && !this.#reconnected.has(database))
+        if (await this.reconnect(database)) this.#reconnected.add(database);
+  }
+
+  /**
+   * Has the server connections replaced as they become free. That fails a login that is under way,
+   * after which PgBouncer would disconnect clients, so it is then put off.
+   * @param database by default, all
+   * @returns false if it was put off
+   */
+  async reconnect(database?: string): Promise<boolean> {
+    const pools = (await this.#read()).filter((one) => one.database === (database ?? one.database));
+    if (pools.some(({ held, ready }) => held > ready)) return false;
+    await this.#ask(`RECONNECT ${database === undefined ? '' : pgBouncerWord(database)}`.trim());
+    return true;
+  }
+
+  async #read(): Promise<Pool[]> {
+    const rows = await this.#ask('SHOW POOLS');
+    return rows.filter(({ database }) => database !== CHECK_DATABASE).map(poolOf);
   }
 
   /**
