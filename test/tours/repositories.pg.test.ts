@@ -124,7 +124,7 @@ groups:
   main:
     storage: local
     backup:
-      - { to: ${folder}, full: ${RARELY} }
+      - { to: ${folder}, full: ${RARELY}, keep: { days: 30 } }
       - to: ${BUCKET}
         full: ${RARELY}
         verify: ${RARELY}
@@ -173,6 +173,12 @@ step(
     await expectBothSound();
   },
 );
+
+step("`backup rm --expired` does not apply the folder's retention to the bucket", async () => {
+  await cluster.must('backup', 'rm', '--expired', '--repo', folder);
+  const { stderr } = await cluster.cli('backup', 'rm', '--expired', '--repo', BUCKET);
+  expect(stderr).toContain('does not say how long');
+});
 
 step('without the folder, `undo ls` and `undo` read the bucket', async () => {
   await takeFolder();

@@ -6,12 +6,13 @@ import { OfAnotherCluster, readOwner } from '../../backup/owner.ts';
 import type { Policy } from '../../backup/prune.ts';
 import { pruneBackups, removeBackup, setPinned } from '../../backup/remove.ts';
 import type { SystemFolder } from '../../backup/repository.ts';
-import { knownSpec } from '../../jobs/repository.ts';
+import { archiveAt, knownSpec } from '../../jobs/repository.ts';
 import { labelOf, type StoredOptions } from '../../jobs/stored.ts';
 import type { Control } from '../../common/control.ts';
 import { isCopyOf } from '../../control/backup/restoring.ts';
 import { readCluster } from '../../common/client/admin.ts';
 import { findSystem } from '../../jobs/restore/sharded.ts';
+import { hasSeveral, repositoriesOf } from '../../model/repositories.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { storedOptions } from '../backup-options.ts';
 import type { Command } from '../command.ts';
@@ -117,10 +118,15 @@ async function refuseFromCopy({ home }: Control, system: SystemFolder): Promise<
 /** The retention that the manifest sets for these backups. Throws `usage`. */
 async function policyOf(control: Control, system: SystemFolder): Promise<Policy> {
   const spec = await knownSpec(control);
+  const group = Object.values(spec.groups).find(
+    ({ name }) => system.name.replace(/-\d+$/, '') === `${spec.cluster}-${name}`,
+  );
+  // Each of several repositories has its own retention.
+  const to = archiveAt(spec, system.store.where, control.cwd, group?.name)?.to;
   const { backup } =
-    Object.values(spec.groups).find(
-      ({ name }) => system.name.replace(/-\d+$/, '') === `${spec.cluster}-${name}`,
-    ) ?? {};
+    (group !== undefined && hasSeveral(group)
+      ? repositoriesOf(group).find(({ archive }) => archive.to === to)
+      : group) ?? {};
   if (backup?.keep == null)
     throw new PgorbitError(
       'usage',

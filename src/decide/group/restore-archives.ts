@@ -27,7 +27,7 @@ export function missedByDelta(
 ): readonly string[] {
   if (!isDelta(source)) return [];
   const all = repositoriesOf(spec).map(({ archive }) => archive.to);
-  if (prepared?.target?.text !== 'end') return lacking.length === all.length ? lacking : [];
+  if (prepared?.target?.text !== 'latest') return lacking.length === all.length ? lacking : [];
   const read = prepared.repository ?? source.repository;
   return all.includes(read) ? lacking.filter((to) => to === read) : lacking;
 }

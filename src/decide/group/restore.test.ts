@@ -176,9 +176,9 @@ describe('a delta restore', () => {
     };
 
     it.each([
-      ['end', '/a', 1],
-      ['end', '/b', undefined],
-      ['end', '/copy', undefined],
+      ['latest', '/a', 1],
+      ['latest', '/b', undefined],
+      ['latest', '/copy', undefined],
       ['0/700', '/b', 1],
     ])('to %s from %s makes %s restore', (text, repository, restores) => {
       const scene = withTwo(text, repository);
@@ -187,7 +187,7 @@ describe('a delta restore', () => {
     });
 
     it('does not stop the primary if the archiver that it needs fails', () => {
-      const { record } = withTwo('end', '/b', { code: 'no-space', message: 'full' });
+      const { record } = withTwo('latest', '/b', { code: 'no-space', message: 'full' });
       expect(record!.results[0]).toMatchObject({ ok: false, error: { code: 'unsafe' } });
     });
   });
