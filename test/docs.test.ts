@@ -153,19 +153,54 @@ describe('tables', () => {
 });
 
 describe('Chinese pages', () => {
+  /** The last section of the concepts, which the English page does not have. */
+  const GLOSSARY = /^## 术语对照\n[^]*/m;
+
   /** What each line outside code is: a heading, an item of a list, a row, or a paragraph. */
   const outline = (page: string): string[] =>
     prose(page)
+      .replace(GLOSSARY, '')
       .split('\n')
       .filter((line) => line !== '')
       .map((line) => /^(#+|-|\d+\.|\|) /.exec(line)?.[1] ?? 'text');
 
-  it.each(PAGES.filter((page) => page.endsWith('.zh-CN.md')))(
-    '%s has the headings, paragraphs, items and rows of the English page',
-    (page) => {
-      expect(outline(page)).toEqual(outline(page.replace('.zh-CN', '')));
-    },
-  );
+  const pages = PAGES.filter((page) => page.endsWith('.zh-CN.md'));
+
+  it.each(pages)('%s has the headings, paragraphs, items and rows of the English page', (page) => {
+    expect(outline(page)).toEqual(outline(page.replace('.zh-CN', '')));
+  });
+
+  const terms = rows('docs/concepts.zh-CN.md');
+  const rejected = terms
+    .slice(terms.findIndex(([first]) => first === '英文') + 2)
+    .flatMap(([, chosen, others]) =>
+      (others!.match(/[^、]+/g) ?? []).map((word) => ({ word, chosen })),
+    );
+
+  /** Chinese has no spaces, so a rejected word can appear where two harmless ones meet. */
+  const HARMLESS = /[测尝重]试(?=恢复)|提升(?=主)|从(?=库[里中外])|还(?=原[样来地封])/g;
+
+  const mistranslations = (content: string): string[] => {
+    const checked = content.replace(GLOSSARY, '').replaceAll(HARMLESS, ' ');
+    return rejected
+      .filter(({ word }) => checked.includes(word))
+      .map(({ word, chosen }) => `${word} → ${chosen}`);
+  };
+
+  it('are searched for the translations that the glossary rejects', () => {
+    expect(mistranslations('先尝试恢复，再做主备切换')).toEqual(['主备切换 → 主动切换']);
+  });
+
+  it('use one translation for each term, and so does the console', () => {
+    const sources = readdirSync(join(root, 'src/console'), { recursive: true, encoding: 'utf8' })
+      .filter((name) => /\.(tsx?|html)$/.test(name))
+      .map((name) => join('src/console', name));
+    expect(
+      [...pages, ...sources].flatMap((file) =>
+        mistranslations(text(file)).map((found) => `${file}: ${found}`),
+      ),
+    ).toEqual([]);
+  });
 });
 
 describe('manifests', () => {

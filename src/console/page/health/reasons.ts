@@ -98,7 +98,7 @@ const t = texts<Record<ReasonCode, (subject: string) => string>>({
     'router-closed': (host) => `${host} 上的路由器或 PgBouncer 不接受客户端`,
     'archive-failing': () => 'WAL 没有归档',
     'backup-problem': () => '备份需要注意',
-    'adoption-problem': () => '接管外部服务器时遇到问题',
+    'adoption-problem': () => '迁入外部服务器时遇到问题',
     'name-problem': () => '有主机名没有解析到对应的主机',
     'port-closed': () => '有监控端口没有打开',
     'peer-silent': (site) => `另一站点 ${site} 没有应答`,

@@ -28,11 +28,11 @@ const t = texts<Names>({
     undo: ({ merge }) => (merge ? 'Merge the rows' : 'Bring back'),
   },
   zh: {
-    switchover: ({ to }) => (to ? `切换到 ${to}` : '切换主库'),
+    switchover: ({ to }) => (to ? `切换到 ${to}` : '主动切换'),
     add: ({ role, name }) => `增加${ZH_ROLES[role]}${name ? ` ${name}` : ''}`,
     restart: ({ member }) => (member ? `重启 ${member}` : '重启全部成员'),
     remove: ({ member }) => `移除 ${member}`,
-    reinit: ({ member }) => `重建 ${member}`,
+    reinit: ({ member }) => `重新初始化 ${member}`,
     stop: ({ member }) => `停止 ${member}`,
     start: ({ member }) => `启动 ${member}`,
     pause: () => '暂停集群',

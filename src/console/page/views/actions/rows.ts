@@ -56,7 +56,7 @@ export const rowTexts = texts<{
   },
   zh: {
     rows: {
-      switchover: ['切换主库', '把写入交给一个只读节点，不丢任何提交。'],
+      switchover: ['主动切换', '把写入交给一个只读节点，不丢任何提交。'],
       undo: ['撤销误操作', '找回被 DROP、TRUNCATE、DELETE 或 UPDATE 误删、误改的数据。'],
       add: ['增加成员', '创建只读节点、logger 或备库，并等它追上。'],
       backup: ['备份', '把数据复制到清单指定的仓库。'],
@@ -66,7 +66,7 @@ export const rowTexts = texts<{
       start: ['启动成员', '启动已停止的成员。'],
       pause: ['暂停集群', '暂停故障切换、重启和修复，服务器照常运行。'],
       resume: ['结束暂停', '恢复故障切换、重启和修复。'],
-      reinit: ['重建成员', '给成员换一份新数据。'],
+      reinit: ['重新初始化成员', '给成员换一份新数据。'],
       remove: ['移除成员', '删除一个成员，连同文件和复制槽。'],
     },
     costs: {

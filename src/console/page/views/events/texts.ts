@@ -202,7 +202,7 @@ export const t = texts({
     phases: '各阶段',
     phase: '阶段',
     took: '耗时',
-    when: '时间轴',
+    when: '时间',
     wait: '客户端等待写入',
     goOn: '写入恢复',
     holds: '写入需要等待',
@@ -224,7 +224,7 @@ export const t = texts({
       retry: () => '继续重试',
       acknowledge: (member) => `足够的投票成员跟上 ${member}`,
       follow: (member) => `其余成员改为跟随 ${member}`,
-      rebuild: (member) => `回退或重建 ${member} 的数据`,
+      rebuild: (member) => `回退或重新初始化 ${member}`,
       rejoin: (member) => `${member} 启动并追赶`,
     },
     short: {

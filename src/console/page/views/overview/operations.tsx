@@ -28,10 +28,10 @@ const t = texts({
     progress: '进度',
     cancel: { idle: '取消操作', asking: '再次点击以确认取消', sent: '正在取消' },
     kinds: {
-      switchover: '主备切换',
+      switchover: '主动切换',
       promote: '提升',
       restart: '重启',
-      reinit: '重建',
+      reinit: '重新初始化',
       reclone: '重新克隆',
       restore: '恢复',
       upgrade: '大版本升级',

@@ -239,7 +239,7 @@ export const t = texts({
       `下面的命令会新建集群 ${name}，只包含 ${time} 及之前提交的数据。${cluster} 不受影响。`,
     makesEnd: (name, time, cluster) =>
       `下面的命令会用 ${time} 结束的备份新建集群 ${name}。${cluster} 不受影响。`,
-    abandoned: '这是集群当时的数据，后来已被原地恢复回退。',
+    abandoned: '这是集群当时的数据，后来已被原地恢复替换。',
     refused: {
       early: '这个时间早于最旧备份的结束时间。',
       late: '归档还没有到达这个时间。',
@@ -263,7 +263,7 @@ export const t = texts({
     branch: '从这个时间点创建分支…',
     branchText: '分支是集群旁的一份可写副本，可用来查看当时的数据。',
     runOn: (host) => `请在 ${host} 或其他能访问备份仓库的机器上执行。`,
-    inPlace: '改为把本集群原地回退',
+    inPlace: '改为原地恢复本集群',
     inPlaceText:
       '之后的所有事务都会丢失。命令会先请求确认，并保留现有数据，供 `pgorbit restore --undo` 撤销。',
 
