@@ -6,6 +6,7 @@ import { describe, expect, it } from 'vitest';
 import { Command } from '../src/cli/command.ts';
 import { COMMANDS } from '../src/cli/commands/index.ts';
 import { goal as goalSchema } from '../src/model/record.ts';
+import { RUNBOOKS } from '../src/model/runbooks.ts';
 import { RULES } from '../src/decide/group/rules.ts';
 import { loadManifest } from '../src/manifest/load.ts';
 
@@ -278,6 +279,11 @@ describe('links', () => {
         .filter((target) => !existsSync(join(root, target)))
         .map((target) => relative('.', target)),
     ).toEqual([]);
+  });
+
+  it('of `status` can be looked up in the Chinese runbooks', () => {
+    const listed = new Set(rows('docs/troubleshooting.zh-CN.md').map((cells) => cells[2]));
+    expect(Object.keys(RUNBOOKS).filter((anchor) => !listed.has(`\`#${anchor}\``))).toEqual([]);
   });
 
   it('reach every page of docs from the README', () => {

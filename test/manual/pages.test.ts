@@ -15,8 +15,11 @@ const NOT_RUN = {
 
 const FOLDER = join(ROOT, 'test/manual');
 const guides = readdirSync(join(ROOT, 'docs/guide')).filter((name) => !name.includes('.zh-CN'));
-const translated = ['README.md', ...guides.map((name) => `docs/guide/${name}`)];
-const pages = [...translated, 'docs/troubleshooting.md'];
+const pages = [
+  'README.md',
+  ...guides.map((name) => `docs/guide/${name}`),
+  'docs/troubleshooting.md',
+];
 const files = readdirSync(join(FOLDER, 'scripts'));
 const modules = await Promise.all(
   files.map((file) => import(join(FOLDER, 'scripts', file)) as Promise<{ sitting: Sitting }>),
@@ -42,7 +45,7 @@ describe('the README and the guides', () => {
     expect(piecesOf(page).filter(({ output }) => output?.text === '')).toEqual([]);
   });
 
-  it.each(translated)('%s has the same commands in Chinese, but for the time zone', (page) => {
+  it.each(pages)('%s has the same commands in Chinese, but for the time zone', (page) => {
     const code = (path: string): string[] =>
       piecesOf(path).flatMap(({ text, output }) => [
         withoutComments(text).replace('Asia/Shanghai', 'Europe/Berlin'),
