@@ -308,7 +308,7 @@ export const TIMELINES_KEPT = 50;
  * Whether no promotion in the record began this timeline. Somebody then promoted a member by hand,
  * or the promotion was cancelled. Nothing is known of timelines older than those that are kept.
  */
-export const isStray = (timelines: GroupRecord['timelines'], timeline: number): boolean =>
+export const isUnknownTimeline = (timelines: GroupRecord['timelines'], timeline: number): boolean =>
   timeline > (timelines.length < TIMELINES_KEPT ? 1 : timelines[0]!.timeline) &&
   !timelines.some((one) => one.timeline === timeline);
 
@@ -343,8 +343,8 @@ export function bySlots(context: Context, a: MemberReport | null, b: MemberRepor
  */
 export function candidates(context: Context, by: 'replayed' | 'received' = 'replayed'): string[] {
   const { members, timelines } = context.record;
-  const strayed = (name: string): number =>
-    Number(isStray(timelines, positionOf(context.report(name)).timeline));
+  const onUnknownTimeline = (name: string): number =>
+    Number(isUnknownTimeline(timelines, positionOf(context.report(name)).timeline));
   const bySpeed: typeof byReplay = (a, b) =>
     positionOf(b).timeline - positionOf(a).timeline ||
     byRoom(a, b) ||
@@ -354,7 +354,7 @@ export function candidates(context: Context, by: 'replayed' | 'received' = 'repl
     .filter((name) => isElectable(context, name) && mayBePromoted(context, name))
     .sort(
       (a, b) =>
-        strayed(a) - strayed(b) ||
+        onUnknownTimeline(a) - onUnknownTimeline(b) ||
         (by === 'replayed' ? bySpeed(context.report(a), context.report(b)) : 0) ||
         comparePositions(positionOf(context.report(b)), positionOf(context.report(a))) ||
         a.localeCompare(b),

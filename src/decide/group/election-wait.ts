@@ -1,5 +1,5 @@
 /** Says whom an election waits for, and why. It uses the reports only, so that the status can. */
-import { comparePositions, isStray } from './context.ts';
+import { comparePositions, isUnknownTimeline } from './context.ts';
 import { acknowledgementsOf, isMajority } from './quorum.ts';
 import { hasUntriedData, isRecallable } from './recall.ts';
 import { cannotReach } from './timelines.ts';
@@ -65,7 +65,7 @@ export function electionWait(record: GroupRecord, reportOf: Reports): string {
   }
   const absent = others([...new Set(sets.flat())]);
   const [best] = promises
-    .filter(({ position }) => !isStray(timelines, position.timeline))
+    .filter(({ position }) => !isUnknownTimeline(timelines, position.timeline))
     .toSorted((a, b) => comparePositions(b.position, a.position));
   const isHopeless =
     best !== undefined &&

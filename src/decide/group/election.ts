@@ -12,7 +12,7 @@ import {
   comparePositions,
   covers,
   isStopped,
-  isStray,
+  isUnknownTimeline,
   leaseOverMs,
   lsnNumber,
   mayBePromoted,
@@ -24,7 +24,7 @@ import { markUnheard, tellIfBehind } from './lost-wal.ts';
 import { awaitsNews } from './news.ts';
 import { proveByPromise } from './proof.ts';
 import { callOff, resume, unjoinedAbsentees } from './resume.ts';
-import { beforeStraying, cannotReach, forkBefore, nextTimeline } from './timelines.ts';
+import { beforeUnknownTimeline, cannotReach, forkBefore, nextTimeline } from './timelines.ts';
 import { mayElect } from './quorum.ts';
 import {
   areConclusive,
@@ -60,14 +60,32 @@ const ATTEMPTS_WITH_WRITERS = 3;
 const ATTEMPT_MS = 250;
 const ATTEMPT_LIMIT_MS = 10_000;
 
+/**
+ * Why the end of a member's WAL is not part of the group's history. See "Promotions by hand" in
+ * docs/architecture/quorum.md.
+ */
+type Divergence =
+  | 'none'
+  /** The decider infers it from the timelines. The record keeps these names as `strays`. */
+  | 'onUnknownTimeline'
+  /** The member's own agent has seen it accept writes. Its promise has the flag `astray`. */
+  | 'wroteWithoutPromotion';
+
 interface PromisedMember {
   member: MemberRecord;
   position: PromisedPosition;
-  /**
-   * How much of the group's WAL the member has. Differs from `position` if somebody has promoted
-   * the member by hand.
-   */
+  divergence: Divergence;
+  /** How much of the group's WAL the member has: up to `position`, or to where it has diverged. */
   has: WalPosition;
+}
+
+/** The result of an election. */
+interface Nomination {
+  /** The member with the most of the group's WAL. */
+  best: PromisedMember;
+  candidate: PromisedMember;
+  /** Whether the candidate first has to stream WAL from `best`. */
+  isBehind: boolean;
 }
 
 /**
@@ -91,17 +109,16 @@ function promises(context: Context): { member: MemberRecord; position: PromisedP
 }
 
 /** The members whose promise counts in a regular election. */
-function promisedMembers(context: Context): PromisedMember[] {
-  const { record } = context;
+export function promisedMembers(context: Context): PromisedMember[] {
+  const { timelines } = context.record;
   const promised = promises(context).filter(({ position }) => !position.astray);
-  const strays = straysAmong(context, promised);
-  return promised.map(({ member, position }) => ({
-    member,
-    position,
-    has: strays.includes(member.name)
-      ? beforeStraying(record.timelines, position.forks ?? [])
-      : position,
-  }));
+  const diverged = onUnknownTimeline(context, promised);
+  return promised.map(({ member, position }) => {
+    if (!diverged.includes(member.name))
+      return { member, position, divergence: 'none', has: position };
+    const has = beforeUnknownTimeline(timelines, position.forks ?? []);
+    return { member, position, divergence: 'onUnknownTimeline', has };
+  });
 }
 
 /**
@@ -109,12 +126,14 @@ function promisedMembers(context: Context): PromisedMember[] {
  * while others are not. A failed candidate may have begun such a timeline, too, so the list is
  * computed only in the first election.
  */
-function straysAmong(
+function onUnknownTimeline(
   { record: { promotion, timelines } }: Context,
   promised: { member: MemberRecord; position: PromisedPosition }[],
 ): string[] {
   if (promotion === null || promotion.attempts > 0) return promotion?.strays ?? [];
-  const unknown = promised.filter(({ position }) => isStray(timelines, position.timeline));
+  const unknown = promised.filter(({ position }) =>
+    isUnknownTimeline(timelines, position.timeline),
+  );
   // A timeline that the record lacks does not prove a promotion by hand if the primary was on the
   // other site, or if a logger or every member is on such a timeline: the record is then
   // incomplete.
@@ -132,20 +151,21 @@ function straysAmong(
  * candidate may have created that fork, and acknowledged commits may follow it. Some other voter
  * also has those commits, so all voters must have promised.
  */
-function electorsWithAstray(
+function electorsWithUnpromotedWriter(
   context: Context,
   promotion: Promotion,
   promised: PromisedMember[],
 ): PromisedMember[] | null {
   const { term, timelines, voters, voterChange } = context.record;
-  const [astray, another] = promises(context).filter(({ position }) => position.astray);
-  const [fork, parent] = astray?.position.forks?.toReversed() ?? [];
-  if (astray === undefined || another !== undefined || fork === undefined) return null;
+  const [writer, another] = promises(context).filter(({ position }) => position.astray);
+  const [fork, parent] = writer?.position.forks?.toReversed() ?? [];
+  if (writer === undefined || another !== undefined || fork === undefined) return null;
   // Without a timeline of its own, nothing shows where the member's own WAL begins.
   if (timelines.some((known) => same(known, fork))) return null;
-  const set = [
+  const has = { timeline: parent?.timeline ?? 1, lsn: fork.begin };
+  const set: PromisedMember[] = [
     ...promised,
-    { ...astray, has: { timeline: parent?.timeline ?? 1, lsn: fork.begin } },
+    { ...writer, divergence: 'wroteWithoutPromotion', has },
   ];
   const hidesNothing = (name: string): boolean => {
     if (set.some(({ member }) => member.name === name)) return true;
@@ -157,11 +177,11 @@ function electorsWithAstray(
   return complete && electors(context, promotion, set) !== null ? set : null;
 }
 
-const isStrayed = ({ position, has }: PromisedMember): boolean => position !== has;
+const hasDiverged = ({ divergence }: PromisedMember): boolean => divergence !== 'none';
 
 /** Sorts the members with the most of the group's WAL first. */
 const byWal = (a: PromisedMember, b: PromisedMember): number =>
-  comparePositions(b.has, a.has) || Number(isStrayed(a)) - Number(isStrayed(b));
+  comparePositions(b.has, a.has) || Number(hasDiverged(a)) - Number(hasDiverged(b));
 
 /** Sorts the old primary first, if it only has to start again. */
 const byRestart = (promotion: Promotion, a: PromisedMember, b: PromisedMember): number =>
@@ -227,24 +247,78 @@ function cannotAcknowledge(context: Context, writer: Predecessor): boolean {
  */
 export function elect(context: Context): boolean {
   const { promotion } = context.record;
-  if (promotion?.phase !== 'promise') return false;
-  const pause =
-    promotion.attempts === 0 ? 0 : Math.min(ATTEMPT_LIMIT_MS, ATTEMPT_MS * 2 ** promotion.attempts);
-  if (context.heldFor(`pause:${context.record.term}`, true) < pause) return false;
+  if (promotion?.phase !== 'promise' || isBackingOff(context, promotion)) return false;
   if (callOff(context, promotion)) return true;
-  const promised = withoutStopped(context, promisedMembers(context));
-  const set =
-    electors(context, promotion, promised) ?? electorsWithAstray(context, promotion, promised);
-  if (set === null || !promotion.predecessors.every((writer) => cannotAcknowledge(context, writer)))
-    return false;
-  // A restart in place would have these members copied again.
-  const absentees = promotion.restart === true ? unjoinedAbsentees(context) : [];
-  if (awaitsNews(context, ...absentees.map(({ name }) => name))) return false;
+  return electAmong(context, promotion, withoutStopped(context, promisedMembers(context)));
+}
+
+/** Returns whether it has changed the record. Otherwise the election goes on waiting. */
+export function electAmong(
+  context: Context,
+  promotion: Promotion,
+  promised: PromisedMember[],
+): boolean {
+  // Are the promises enough, and can nobody else commit any more?
+  const quorum =
+    electors(context, promotion, promised) ??
+    electorsWithUnpromotedWriter(context, promotion, promised);
+  const isFenced = (writer: Predecessor): boolean => cannotAcknowledge(context, writer);
+  if (quorum === null || !promotion.predecessors.every(isFenced)) return false;
+
+  // Can the old primary simply continue, or does a switchover still need its WAL?
+  if (awaitsAbsentees(context, promotion)) return false;
   if (resume(context, promotion, promised)) return true;
   if (awaitsOldPrimary(context, promotion)) return false;
+
+  // Who is promoted, and where does it get the WAL that it lacks?
+  const set = withOldPrimary(context, promotion, quorum, promised);
+  const nomination = nominate(context, promotion, set);
+  if (nomination === null) return false;
+  const { best, isBehind } = nomination;
+  if (isBehind && !servesWal(context, best)) return askToServe(context, promotion, best);
+
+  proveByPromise(context, promised, best.position);
+  markUnheard(context, promotion, namesOf(set), best.has);
+  tellIfBehind(context, promotion, best);
+  beginPromotion(context, promotion, nomination, promised);
+  tellElected(context, nomination, [...promised, ...set]);
+  return true;
+}
+
+/** Whether the pause after a failed promotion still lasts. */
+function isBackingOff(context: Context, { attempts }: Promotion): boolean {
+  const pause = attempts === 0 ? 0 : Math.min(ATTEMPT_LIMIT_MS, ATTEMPT_MS * 2 ** attempts);
+  return context.heldFor(`pause:${context.record.term}`, true) < pause;
+}
+
+/** Whether news are due of members that a restart in place would have copied again. */
+function awaitsAbsentees(context: Context, { restart }: Promotion): boolean {
+  const absentees = restart === true ? unjoinedAbsentees(context) : [];
+  return awaitsNews(context, ...absentees.map(({ name }) => name));
+}
+
+/** In a switchover, adds the old primary to the electors if it has more WAL than all of them. */
+function withOldPrimary(
+  context: Context,
+  promotion: Promotion,
+  set: PromisedMember[],
+  promised: PromisedMember[],
+): PromisedMember[] {
   const old = promised.find(({ member }) => member.name === promotion.primary);
-  if (old && isHandOver(context, promotion) && set.every((one) => byWal(old, one) < 0))
-    set.push(old);
+  return old && isHandOver(context, promotion) && set.every((one) => byWal(old, one) < 0)
+    ? [...set, old]
+    : set;
+}
+
+const servesWal = (context: Context, { member }: PromisedMember): boolean =>
+  context.report(member.name)?.ready === true && !isStopped(context, member.name);
+
+/** Returns null while none of the electors may be promoted. */
+function nominate(
+  context: Context,
+  promotion: Promotion,
+  set: PromisedMember[],
+): Nomination | null {
   const stopped = ({ member }: PromisedMember): number => Number(isStopped(context, member.name));
   const [best] = set.toSorted(
     (a, b) =>
@@ -256,51 +330,55 @@ export function elect(context: Context): boolean {
   );
   // After a hand-over between sites, wait for a member that has all WAL of the other site.
   const end = context.input.site?.end ?? null;
-  if (best === undefined || (end !== null && comparePositions(best.has, end) < 0)) return false;
+  if (best === undefined || (end !== null && comparePositions(best.has, end) < 0)) return null;
   // If the member with the most WAL is down, no other candidate can stream from it. A replica is
   // then promoted itself, even if the manifest no longer names it; any other member is waited for.
-  const serves = context.report(best.member.name)?.ready === true && !stopped(best);
-  const able = ableAmong(context, set);
   const candidate =
-    serves ||
+    servesWal(context, best) ||
     !isPromotable(context, best.member) ||
     oldPrimaryServes(context, promotion, best.member.name)
-      ? choose(context, promotion, able)
+      ? choose(context, promotion, ableAmong(context, set))
       : best;
-  if (candidate === undefined) return false;
-  const behind = comparePositions(candidate.has, best.has) < 0;
-  if (behind && !serves) return askToServe(context, promotion, best);
-  proveByPromise(context, promised, best.position);
-  markUnheard(context, promotion, namesOf(set), best.has);
-  tellIfBehind(context, promotion, best);
-  // The WAL of `source` now becomes the group's history, so `source` no longer counts as a stray.
-  const source = (behind ? best : candidate).member.name;
+  if (candidate === undefined) return null;
+  return { best, candidate, isBehind: comparePositions(candidate.has, best.has) < 0 };
+}
+
+/** Records the result, which begins the phase `promote`. */
+function beginPromotion(
+  context: Context,
+  promotion: Promotion,
+  { best, candidate, isBehind }: Nomination,
+  promised: PromisedMember[],
+): void {
+  // The WAL of `source` now becomes the group's history, so it no longer counts as diverged.
+  const source = (isBehind ? best : candidate).member.name;
+  const diverged = namesOf(promised.filter(hasDiverged));
   const { strays: known, acceptAstray: _earlier, ...lasting } = promotion;
-  const strays = (known ?? promised.filter(isStrayed).map(({ member }) => member.name)).filter(
-    (name) => name !== source,
-  );
+  const strays = (known ?? diverged).filter((name) => name !== source);
+  const { timeline, lsn } = best.position;
   context.change({
     promotion: {
       ...lasting,
-      ...(candidate.position.astray && { acceptAstray: true }),
+      ...(candidate.divergence === 'wroteWithoutPromotion' && { acceptAstray: true }),
       ...(strays.length === 0 ? {} : { strays }),
       timeline:
-        promised.some(isStrayed) || isTimelineTaken(context, promotion)
+        diverged.length > 0 || isTimelineTaken(context, promotion)
           ? nextTimeline(context)
           : promotion.timeline,
       phase: 'promote',
       candidate: candidate.member.name,
-      catchUp: behind
-        ? {
-            upstream: endpoint(best.member),
-            timeline: best.position.timeline,
-            lsn: best.position.lsn,
-          }
-        : null,
+      catchUp: isBehind ? { upstream: endpoint(best.member), timeline, lsn } : null,
     },
   });
-  const names = namesOf([...new Set([...promised, ...set])]);
-  const how = behind
+}
+
+function tellElected(
+  context: Context,
+  { best, candidate, isBehind }: Nomination,
+  promised: PromisedMember[],
+): void {
+  const names = [...new Set(namesOf(promised))];
+  const how = isBehind
     ? `; it first streams WAL up to ${best.position.lsn} from ${best.member.name}`
     : '';
   context.tell({
@@ -309,7 +387,6 @@ export function elect(context: Context): boolean {
     member: candidate.member.name,
     message: `elected ${candidate.member.name} as the primary of term ${context.record.term}, which ${names.join(', ')} promised${how}`,
   });
-  return true;
 }
 
 /**
@@ -319,10 +396,10 @@ export function elect(context: Context): boolean {
 function ableAmong({ record }: Context, set: PromisedMember[]): PromisedMember[] {
   const [best] = set.toSorted(byWal);
   if (best === undefined) return [];
-  return set.filter(({ position, has }) =>
-    position.astray
+  return set.filter(({ divergence, has }) =>
+    divergence === 'wroteWithoutPromotion'
       ? covers(has, best.has)
-      : isStrayed(best) || !cannotReach(record.timelines, has, best.position),
+      : hasDiverged(best) || !cannotReach(record.timelines, has, best.position),
   );
 }
 
@@ -363,6 +440,8 @@ function isTimelineTaken({ input }: Context, { timeline, predecessors }: Promoti
  * The members whose positions decide the election, or null while there are too few. Predecessors
  * are included only if the others are not enough, or are no witnesses (witnesses.ts): they are
  * usually down, and starting one after a crash takes time.
+ *
+ * "An example" in docs/architecture/quorum.md follows an election among three members.
  */
 function electors(
   context: Context,
@@ -372,32 +451,29 @@ function electors(
   const writers = promotion.predecessors.map(({ member }) => member);
   const others = promised.filter(({ member }) => !writers.includes(member.name));
   const sets = voterSets(context);
-  const enough = (set: PromisedMember[]): boolean => {
+  const enough = (set: PromisedMember[], mayLead: typeof isCandidate): boolean => {
     const names = namesOf(set);
     const agreed =
       sets.length === 0
         ? everyoneAnswered(context, names, writers)
         : sets.every((one) => mayElect(one, writers, names));
-    // The election also needs a member that may become the primary. If only members that the
-    // manifest no longer names are left, one with data will do.
-    return (
-      agreed &&
-      ableAmong(context, set).some(({ member }) =>
-        set === promised ? isPromotable(context, member) : isCandidate(context, member),
-      )
-    );
+    return agreed && ableAmong(context, set).some(({ member }) => mayLead(context, member));
   };
+  // The election also needs a member that may become the primary. If only members that the manifest
+  // no longer names are left, one with data will do.
+  const othersSuffice = (): boolean => enough(others, isCandidate);
+  const allSuffice = (): boolean => enough(promised, isPromotable);
   const restarts = promotion.restart === true && promotion.attempts === 0;
   const believed = (set: PromisedMember[]): boolean =>
     !hasSeveralDisks(context) || (!restarts && areConclusive(context, namesOf(set)));
-  if (enough(others) && believed(others)) return others;
+  if (othersSuffice() && believed(others)) return others;
   if (!believed(promised)) {
     if (awaitsMembers(context) || !hasHeardMajority(context)) return null;
     const [best] = promised.toSorted(byWal);
     const needsWriters = restarts || !others.some((one) => best && byWal(one, best) <= 0);
-    if (enough(others) && (!needsWriters || promotion.attempts >= ATTEMPTS_WITH_WRITERS))
+    if (othersSuffice() && (!needsWriters || promotion.attempts >= ATTEMPTS_WITH_WRITERS))
       return others;
-    return enough(promised) ? promised : null;
+    return allSuffice() ? promised : null;
   }
   // A running member may promise in a moment, and to wait for it is faster than to start a crashed
   // one.
@@ -408,7 +484,7 @@ function electors(
       !isStopped(context, name) &&
       context.report(name) !== null,
   );
-  return enough(promised) &&
+  return allSuffice() &&
     (!awaited || context.heldFor(`writers:${context.record.term}`, true) >= WRITERS_WAIT_MS)
     ? promised
     : null;
@@ -469,7 +545,7 @@ function choose(
   const named = set.filter(
     (one) =>
       isCandidate(context, one.member) &&
-      !isStrayed(one) &&
+      !hasDiverged(one) &&
       forkBefore(context.record.timelines, one.position) === undefined,
   );
   const able = (named.length > 0 ? named : replicas).toSorted(

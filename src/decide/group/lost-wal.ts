@@ -2,7 +2,7 @@
  * Finds WAL that a quorum group has lost, reports it, and keeps the data of the members that have
  * it. Such a loss takes a disk that went back in time and a second fault, such as an absent voter.
  */
-import { comparePositions, isStray, lsnNumber, type Context } from './context.ts';
+import { comparePositions, isUnknownTimeline, lsnNumber, type Context } from './context.ts';
 import { startNewIncarnation } from './proof.ts';
 import { forkBefore } from './timelines.ts';
 import { areConclusive, askedMembers, hasSeveralDisks, voterSets } from './witnesses.ts';
@@ -100,11 +100,11 @@ function findings(
   const { promised, error } = report;
   if (promised?.term === term) {
     const fork = forkBefore(timelines, promised);
-    if (promised.astray || isStray(timelines, promised.timeline))
+    if (promised.astray || isUnknownTimeline(timelines, promised.timeline))
       return { loss: 'possible', why: `its WAL ends at ${where(promised)}, which the group lacks` };
     // An election can leave a recorded timeline behind, if it has heard no member that is on it.
     const history = context.report(context.record.primary ?? '')?.history ?? timelines;
-    if (fork === undefined && isStray(history, promised.timeline))
+    if (fork === undefined && isUnknownTimeline(history, promised.timeline))
       return { loss, why: `its WAL ends at ${where(promised)}, which the group lacks` };
     return fork === undefined
       ? 'nothing'

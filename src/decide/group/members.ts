@@ -1,5 +1,5 @@
 /** Rules for the members' life cycle: they are added, moved, rewound and removed. */
-import { isStray, positionOf, streams, type Context } from './context.ts';
+import { isUnknownTimeline, positionOf, streams, type Context } from './context.ts';
 import { startRepair } from './proof.ts';
 import { joinsByPromise } from './recall.ts';
 import { forkBefore } from './timelines.ts';
@@ -178,13 +178,13 @@ export function diverged(context: Context): boolean {
       continue;
     const position = positionOf(report);
     const next = forkBefore(record.timelines, position);
-    const stray = known && isStray(record.timelines, position.timeline);
-    const forked = position.timeline !== 0 && (next !== undefined || stray);
+    const onUnknownTimeline = known && isUnknownTimeline(record.timelines, position.timeline);
+    const forked = position.timeline !== 0 && (next !== undefined || onUnknownTimeline);
     const wrote = report.inRecovery === false && (known || record.standbySite === true);
     if (!(forked || wrote) || report.streamingFrom !== null) continue;
-    if (stray && position.timeline > (context.record.strayTimeline ?? 1))
+    if (onUnknownTimeline && position.timeline > (context.record.strayTimeline ?? 1))
       context.change({ strayTimeline: position.timeline });
-    const why = stray
+    const why = onUnknownTimeline
       ? `it is on timeline ${position.timeline}, which the primary ${record.primary} does not have; either a promotion was cancelled, or somebody promoted it by hand (next time, use \`pgorbit switchover\`)`
       : forked
         ? `its WAL on timeline ${position.timeline} ends at ${position.lsn}, but timeline ${next?.timeline} forked at ${next?.begin}`

@@ -2,7 +2,7 @@
  * Decides whether a member that does not stream gets other data. That takes evidence against its
  * data. A member that is behind, paused, full or cut off only has to wait.
  */
-import { followedBy, isStray, lsnNumber, streams, type Context } from './context.ts';
+import { followedBy, isUnknownTimeline, lsnNumber, streams, type Context } from './context.ts';
 import { hasReadyPrimary } from './members.ts';
 import { startRepair } from './proof.ts';
 import { othersHave, votes } from './reinit.ts';
@@ -42,7 +42,7 @@ export function evidenceAgainst({ record, reportOf }: GroupView, name: string): 
   const primary = reportOf(record.primary ?? '');
   if (primary?.history == null || primary.goalTerm !== record.term) return null;
   if (report.timeline === null || report.goalTerm !== record.term) return null;
-  if (isStray(primary.history, report.timeline))
+  if (isUnknownTimeline(primary.history, report.timeline))
     return `it is on timeline ${report.timeline}, which the primary does not have`;
   return report.timeline === primary.timeline && lsnNumber(report.received) > lsnNumber(primary.lsn)
     ? 'it has WAL that the primary does not have'

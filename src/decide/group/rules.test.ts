@@ -12,6 +12,7 @@ import {
 import type { GroupRecord, OperateRequest, PromisedPosition } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { leaseMs, leaseOverMs } from './context.ts';
+import { electAmong, promisedMembers } from './election.ts';
 import { RULES } from './rules.ts';
 import { slotOf } from './testing/slots.ts';
 
@@ -951,6 +952,40 @@ describe('an election on local storage', () => {
     scene.record!.members['n3'] = memberRecord('n3', { goal: { kind: 'remove' } });
     return scene.report('n1', { goalTerm: 2 });
   }
+
+  it('follows the example in docs/architecture/quorum.md', () => {
+    const scene = new Quorum().add('n3', 'replica').witness('n3');
+    scene.decide();
+    scene.quiet('n1').decide(leaseOverMs(scene.spec, scene.record!));
+    scene.report('n2', { streamingFrom: null, lsn: '0/150' });
+    scene.report('n3', { streamingFrom: null, lsn: '0/100' });
+    const begun = { phase: 'promise', timeline: 2 };
+    expect(scene.wait(1_000)).toMatchObject({ term: 2, promotion: begun });
+    expect(scene.promise('n2', '0/150').wait(1_000).promotion).toMatchObject(begun);
+    expect(scene.promise('n3', '0/200').decide().promotion).toMatchObject({
+      phase: 'promote',
+      candidate: 'n2',
+      catchUp: { upstream: { member: 'n3' }, timeline: 1, lsn: '0/200' },
+      timeline: 2,
+    });
+  });
+
+  it.each([
+    ['the other members', ['n2', 'n3']],
+    ['the old primary', ['n1', 'n2']],
+  ])('comes to the same result with copies of the promises, if it needs %s', (_, names) => {
+    const scene = new Quorum().lose().witness('n1');
+    for (const name of names) scene.promise(name, '0/200');
+    scene.quiet(names.includes('n3') ? 'n1' : 'n3').now += 60_000;
+    const [original, copied] = [scene.context(), scene.context()];
+    const pending = scene.record!.promotion!;
+    const promised = promisedMembers(original);
+    expect(electAmong(original, pending, promised)).toBe(true);
+    // Unlike structuredClone(), JSON separates two references to one object.
+    electAmong(copied, pending, JSON.parse(JSON.stringify(promised)) as typeof promised);
+    expect(original.record.promotion).toMatchObject({ phase: 'promote', timeline: 2 });
+    expect([copied.record, copied.events]).toEqual([original.record, original.events]);
+  });
 
   it('ignores WAL written after a manual promotion when it compares the members', () => {
     const scene = new Quorum().add('n3', 'replica').witness('n3').lose();

@@ -1,6 +1,12 @@
 /** The numbers of a group's timelines, and where each forks from its parent. */
 import { same } from '../../system/same.ts';
-import { isStray, lsnNumber, TIMELINES_KEPT, type Context, type Seen } from './context.ts';
+import {
+  isUnknownTimeline,
+  lsnNumber,
+  TIMELINES_KEPT,
+  type Context,
+  type Seen,
+} from './context.ts';
 import type {
   GroupRecord,
   PromisedPosition,
@@ -42,11 +48,14 @@ export function learnTimelines(context: Context): boolean {
 }
 
 /**
- * The position at which the first stray timeline in `forks` branched off its parent.
+ * The position at which the first unknown timeline in `forks` branched off its parent.
  * @param forks the forks of the timeline and its ancestors, oldest first
  */
-export function beforeStraying(timelines: Timelines, forks: readonly TimelineFork[]): WalPosition {
-  const at = forks.findIndex(({ timeline }) => isStray(timelines, timeline));
+export function beforeUnknownTimeline(
+  timelines: Timelines,
+  forks: readonly TimelineFork[],
+): WalPosition {
+  const at = forks.findIndex(({ timeline }) => isUnknownTimeline(timelines, timeline));
   return { timeline: forks[at - 1]?.timeline ?? 1, lsn: forks[at]?.begin ?? '0/0' };
 }
 
