@@ -5,9 +5,9 @@ import { UpstreamError } from '../wire/client.ts';
 import { ClientError } from '../wire/server.ts';
 
 /** The error with which a session ends. */
-export type Farewell = Omit<ServerError, 'severity'>;
+export type FatalError = Omit<ServerError, 'severity'>;
 
-export const TERMINATED: Farewell = {
+export const TERMINATED: FatalError = {
   code: '57P01',
   message: 'terminating connection due to administrator command',
 };

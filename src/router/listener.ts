@@ -16,7 +16,7 @@ import type { Outage } from './login/outage.ts';
 import { sleep } from '../system/lifecycle.ts';
 import { errorResponse, parameterStatuses } from '../wire/backend.ts';
 import type { Endpoint } from './session/backends.ts';
-import { serverErrorOf, TERMINATED, type Farewell } from './client-errors.ts';
+import { serverErrorOf, TERMINATED, type FatalError } from './client-errors.ts';
 import type { ClientLogin } from './login/login.ts';
 import type { Logins } from './login/logins.ts';
 import { Meter, newTotals, type Totals } from './session/meter.ts';
@@ -39,9 +39,9 @@ export interface ClientSession {
   cancel(): Promise<void>;
   /** Like pg_terminate_backend(). */
   terminate(): void;
-  end(error: Farewell): void;
+  end(error: FatalError): void;
   /** Ends the session as soon as it is outside a transaction and waits for nothing. */
-  endWhenAtRest(error: Farewell): void;
+  endWhenAtRest(error: FatalError): void;
 }
 
 /** A login that a server has accepted. Either start() or abandon() has to be called. */
@@ -79,7 +79,7 @@ export interface ListenerOptions {
 }
 
 const CLOSING_MS = 50;
-const IDLE: Farewell = {
+const IDLE: FatalError = {
   code: '57P05',
   message: 'terminating connection due to idle-session timeout',
 };

@@ -170,7 +170,7 @@ export class Backend {
   /** How many bytes of a message that is being passed on are still to come. */
   #left = 0;
   #reported: string | null = null;
-  #misreads: boolean | null = null;
+  #hasNonstandardBackslash: boolean | null = null;
   readonly #onClosed: (() => void)[] = [];
 
   /**
@@ -200,8 +200,8 @@ export class Backend {
   }
 
   /** Whether the server may read a backslash in a string otherwise than the router's parser. */
-  get misreadsBackslash(): boolean {
-    return (this.#misreads ??=
+  get hasNonstandardBackslash(): boolean {
+    return (this.#hasNonstandardBackslash ??=
       this.parameters.get('standard_conforming_strings') === 'off' ||
       HIDE_BACKSLASHES.test(this.parameters.get('client_encoding') ?? ''));
   }
@@ -427,7 +427,7 @@ export class Backend {
     } else if (type === STATUS) {
       const { name, value } = parseParameterStatus(bytes.subarray(from, end));
       this.parameters.set(name, value);
-      this.#reported = this.#misreads = null;
+      this.#reported = this.#hasNonstandardBackslash = null;
     } else if (type === NOTIFICATION) {
       const pid = this.senders?.get(bytes.readInt32BE(from))?.senderPid ?? 0;
       if (pid !== 0) bytes.writeInt32BE(pid, from);

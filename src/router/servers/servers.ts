@@ -100,7 +100,7 @@ export const NO_ROOM = new Error('the server has no connection to spare');
 export type Need = 'write' | 'read';
 
 /** A session's requirements for a server connection. */
-export interface Wish {
+export interface AcquireOptions {
   /** A read may run on a replica. */
   need: Need;
   /** The session's settings. A connection that still has them is preferred. */
@@ -194,7 +194,7 @@ export class Servers {
     this.#options = options;
     this.#connections = options.connections;
     this.#unusedMs = options.unusedMs ?? Infinity;
-    this.#life.every(LOOK_MS, 'the lag of the replicas', () => this.#look());
+    this.#life.every(LOOK_MS, 'the lag of the replicas', () => this.#pollLags());
     this.#life.every(ROOM_MS, 'the room on the servers', () => {
       for (const { pool, probe } of this.#servers.values())
         if (pool.size + pool.waiting > 0 || pool.isCrowded)
@@ -378,37 +378,38 @@ export class Servers {
    * primary if no replica will do.
    * @throws ClientError and UpstreamError, for the client
    */
-  async acquire(login: Login, wish: Wish): Promise<Backend> {
+  async acquire(login: Login, options: AcquireOptions): Promise<Backend> {
     const until =
       performance.now() + (login.isCheck === true ? 2 * CHECK_WAIT_MS : this.#options.waitMs);
     let last: unknown = null;
-    let { need } = wish;
-    if (wish.snapshot !== undefined && this.#withdrawn.size > 0) {
-      const backend = await this.#atSnapshot(wish.snapshot, login, wish, until);
+    let { need } = options;
+    if (options.snapshot !== undefined && this.#withdrawn.size > 0) {
+      const backend = await this.#atSnapshot(options.snapshot, login, options, until);
       if (backend !== null) return backend;
     }
     do {
-      const reader = need === 'read' ? await this.#reader(wish, login) : null;
+      const reader = need === 'read' ? await this.#reader(options, login) : null;
       if (reader === null && this.#refusal !== null) throw this.#refusal;
       const server = reader ?? this.#primary;
-      if (server === null || (this.#paused && wish.isUrgent !== true)) {
+      if (server === null || (this.#paused && options.isUrgent !== true)) {
         await this.#change(LOOK_MS);
-        ({ need } = wish);
+        ({ need } = options);
         continue;
       }
       try {
         if (login.isCheck === true) return await this.#openForCheck(login, server);
         const kind = this.#kindOf(login, server, reader !== null && this.#primary !== null);
-        const backend = await (wish.isUrgent === true ? server.reserve : server.pool).acquire(
+        const backend = await (options.isUrgent === true ? server.reserve : server.pool).acquire(
           kind,
-          wish,
+          options,
           until,
         );
         const naming = lendName(backend, login.applicationName);
         if (naming !== null) await naming.catch(() => backend.close());
         if (!backend.retired && !backend.closed) {
-          const home = homeOf(backend.member, wish.home ?? null, this.#inZone);
-          if (reader !== null && home.length > 0 && !wish.isCommon) this.#guests.set(backend, home);
+          const home = homeOf(backend.member, options.home ?? null, this.#inZone);
+          if (reader !== null && home.length > 0 && !options.isCommon)
+            this.#guests.set(backend, home);
           return backend;
         }
         backend.close();
@@ -436,7 +437,12 @@ export class Servers {
    * Connects to the server that has exported a snapshot. If replicas have left or returned since, that
    * is not the one that #reader() would choose. Returns null if none is found.
    */
-  async #atSnapshot(id: string, login: Login, wish: Wish, until: number): Promise<Backend | null> {
+  async #atSnapshot(
+    id: string,
+    login: Login,
+    options: AcquireOptions,
+    until: number,
+  ): Promise<Backend | null> {
     const used = [...this.#replicas, this.#primary ?? []].flat().map(({ address }) => address);
     const away = [...this.#withdrawn.values()].filter(({ member }) => !this.addressOf(member));
     for (const address of [...used, ...away]) {
@@ -448,7 +454,7 @@ export class Servers {
       const kind = this.#kindOf(login, server);
       // A connection of the reserve is given up at the end of its transaction.
       const pool = present?.pool ?? server.reserve;
-      const backend = await pool.acquire(kind, wish, until).catch(() => null);
+      const backend = await pool.acquire(kind, options, until).catch(() => null);
       if (present === undefined) server.probe.close();
       if (backend !== null)
         await lendName(backend, login.applicationName)?.catch(() => backend.close());
@@ -694,7 +700,10 @@ export class Servers {
    * The replica that the session has used before, or else the one with the least load and lag; null
    * if none will do.
    */
-  async #reader({ after, member, home, isCommon }: Wish, login: Login): Promise<Server | null> {
+  async #reader(
+    { after, member, home, isCommon }: AcquireOptions,
+    login: Login,
+  ): Promise<Server | null> {
     // `split` tries statements that may write, and relies on the replica to refuse them.
     const near = this.#replicas.filter(
       ({ answers, lagMs, probe }) =>
@@ -716,7 +725,7 @@ export class Servers {
     return this.#replicas.includes(best) ? best : null;
   }
 
-  async #look(): Promise<void> {
+  async #pollLags(): Promise<void> {
     const primary = this.#primary;
     if (this.builtIn.size === 0 && primary !== null)
       this.builtIn = await primary.probe.builtInFunctions();

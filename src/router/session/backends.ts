@@ -2,7 +2,7 @@
 import type { Lsn } from '../../system/lsn.ts';
 import type { Backend } from '../servers/backend.ts';
 import type { ReadOnlyStatements } from '../sql/read-only.ts';
-import type { Need, Wish } from '../servers/servers.ts';
+import type { Need, AcquireOptions } from '../servers/servers.ts';
 import type { Run } from '../sql/stored-code.ts';
 
 /** `split` sends reads to replicas, and all else to the primary. */
@@ -22,7 +22,7 @@ export interface Backends {
    * Returns a connection without the state of another session. Waits while there is no server.
    * @throws UpstreamError with the server's message, and PgorbitError
    */
-  acquire(wish: Wish): Promise<Backend>;
+  acquire(options: AcquireOptions): Promise<Backend>;
   /** The session that uses the connection is outside a transaction: others may take it. */
   rests(backend: Backend): void;
   /** The session has ended, or has moved to another connection. */
@@ -44,7 +44,7 @@ export interface Backends {
    * @param hasOtherRole whether the caller may have given up the rights with which it has logged in
    * @returns what sends the signal; null if there is no such session, or it is out of reach
    */
-  aim(
+  prepareSignal(
     pid: number,
     signal: 'cancel' | 'terminate',
     hasOtherRole: boolean,

@@ -23,7 +23,7 @@ export interface Observer {
   /** A statement is about to run. Returns what has to be called if it succeeds, if anything. */
   note(traits: Traits, backend: Backend): (() => void) | null;
   /** Whether the server may read a backslash otherwise than the router's parser. */
-  readonly doubtsBackslash: boolean;
+  readonly hasNonstandardBackslash: boolean;
 }
 
 export class Dispatch {
@@ -57,26 +57,28 @@ export class Dispatch {
     if (type !== 'Q')
       return type === 'B' ? this.prepared.traitsOf(boundAt(bytes, at, end)) : undefined;
     if (this.#query?.bytes !== bytes || this.#query.at !== at) {
-      const traits = traitsAt(bytes, at + HEAD, end - 1, this.#observer.doubtsBackslash);
+      const traits = traitsAt(bytes, at + HEAD, end - 1, this.#observer.hasNonstandardBackslash);
       this.#query = { bytes, at, traits };
     }
     return this.#query.traits;
   }
 
   requestAt(bytes: Buffer, at: number): Request {
-    return requestAt(bytes, at, this.prepared, this.#observer.doubtsBackslash);
+    return requestAt(bytes, at, this.prepared, this.#observer.hasNonstandardBackslash);
   }
 
-  /** The request that begins with this message, if all its statements have Traits.setsDelicate. */
-  delicateAt(type: string, bytes: Buffer, at: number, end: number): Buffer | null {
+  /** The request that begins with this message, if all its statements have Traits.setsProcessDependent. */
+  retryableSetAt(type: string, bytes: Buffer, at: number, end: number): Buffer | null {
     const text = type === 'P' ? endOfName(bytes, at + HEAD, end) + 1 : 0;
     const first =
       type === 'P'
-        ? traitsAt(bytes, text, bytes.indexOf(0, text), this.#observer.doubtsBackslash)
+        ? traitsAt(bytes, text, bytes.indexOf(0, text), this.#observer.hasNonstandardBackslash)
         : this.traitsAt(type, bytes, at, end);
-    if (first?.setsDelicate !== true) return null;
+    if (first?.setsProcessDependent !== true) return null;
     const request = this.requestAt(bytes, at);
-    return request.statements.every(({ setsDelicate }) => setsDelicate) ? request.bytes : null;
+    return request.statements.every(({ setsProcessDependent }) => setsProcessDependent)
+      ? request.bytes
+      : null;
   }
 
   /** The process ID of this router that a Query or Bind message with Traits.signals names. */
@@ -121,7 +123,13 @@ export class Dispatch {
         both(prepared.run(traits, type === 'Q', backend), noted),
       );
     } else if (type === 'P') {
-      const verdict = prepared.parse(bytes, at, end, backend, this.#observer.doubtsBackslash);
+      const verdict = prepared.parse(
+        bytes,
+        at,
+        end,
+        backend,
+        this.#observer.hasNonstandardBackslash,
+      );
       // A statement that is not kept can't be prepared again, which ties the session.
       if (end > bytes.length && verdict !== 'queue') this.#note(ANYTHING, backend, null);
       return verdict;

@@ -117,11 +117,11 @@ export class PreparedStatements {
     at: number,
     end: number,
     backend: Backend | null,
-    doubtsBackslash: boolean,
+    hasNonstandardBackslash: boolean,
   ): Verdict {
     const name = nameAt(bytes, at + HEAD, end);
     const text = endOfName(bytes, at + HEAD, end) + 1;
-    const traits = traitsAt(bytes, text, bytes.indexOf(0, text), doubtsBackslash);
+    const traits = traitsAt(bytes, text, bytes.indexOf(0, text), hasNonstandardBackslash);
     // Even a Parse that fails destroys the unnamed statement, but one that is skipped does not.
     if (name === '' && traits.seesPrepared && backend !== null) this.#destroyUnnamed(backend);
     if (!this.showToSql(traits, backend)) return 'queue';

@@ -20,7 +20,7 @@ export function requestAt(
   bytes: Buffer,
   first: number,
   prepared: { traitsOf(name: string): Traits | undefined },
-  doubtsBackslash: boolean,
+  hasNonstandardBackslash: boolean,
 ): Request {
   const found: Traits[] = [];
   let parsed: Map<string, Traits> | undefined;
@@ -36,12 +36,12 @@ export function requestAt(
     const type = String.fromCharCode(bytes[at]!);
     if (type === 'S') return endingAt(end);
     if (type === 'Q') {
-      found.push(traitsAt(bytes, body, end - 1, doubtsBackslash));
+      found.push(traitsAt(bytes, body, end - 1, hasNonstandardBackslash));
       return endingAt(at === first ? end : null);
     }
     if (type === 'P') {
       const text = endOfName(bytes, body, end) + 1;
-      const traits = traitsAt(bytes, text, bytes.indexOf(0, text), doubtsBackslash);
+      const traits = traitsAt(bytes, text, bytes.indexOf(0, text), hasNonstandardBackslash);
       (parsed ??= new Map()).set(nameAt(bytes, body, end), traits);
       mentioned.push(traits);
     } else if (type === 'B') {

@@ -34,7 +34,7 @@ export class Route {
   #unseen = false;
   /** The WAL position that a replica must have replayed to serve this session's reads. */
   #after: Lsn | null = null;
-  /** As `member` and `home` of a Wish. */
+  /** As `member` and `home` of AcquireOptions. */
   #reader: string | null = null;
   #home: string | null = null;
   /** performance.now() until which replicas are avoided; `next` for the next request at least. */
@@ -51,13 +51,13 @@ export class Route {
   }
 
   /** Whether the session is on a replica, and its client takes that for the primary. */
-  isDisguised(backend: Backend): boolean {
+  isSplitReplica(backend: Backend): boolean {
     return backend.isReplica && this.#backends.endpoint === 'split';
   }
 
   /** Whether the session's transaction has to stay on such a replica. */
-  isBound(backend: Backend): boolean {
-    return this.isDisguised(backend) && this.modes === null;
+  isPinnedToReplica(backend: Backend): boolean {
+    return this.isSplitReplica(backend) && this.modes === null;
   }
 
   /**
@@ -145,7 +145,7 @@ export class Route {
 
   /** Sends the request to the primary instead. Returns false if there is no such choice. */
   leavesReplica(backend: Backend): boolean {
-    if (!this.isDisguised(backend) || !this.#backends.expectsPrimary()) return false;
+    if (!this.isSplitReplica(backend) || !this.#backends.expectsPrimary()) return false;
     this.#need = 'write';
     this.#avoids = 'next';
     // The primary may show the session what the replica lacks.
@@ -195,7 +195,7 @@ export class Route {
     const backends = this.#backends;
     const { consistency } = backends;
     const need = this.#need;
-    const wish = {
+    const options = {
       need,
       state,
       traces,
@@ -207,10 +207,10 @@ export class Route {
       snapshot: this.#isCommon ? this.#snapshot : undefined,
     };
     const catchesUp = consistency === 'global' || (consistency === 'session' && this.#unseen);
-    if (need === 'write' || !catchesUp) return backends.acquire(wish);
+    if (need === 'write' || !catchesUp) return backends.acquire(options);
     return backends.position().then((position) => {
       if (isWanted()) [this.#after, this.#unseen] = [position, false];
-      return backends.acquire({ ...wish, after: position });
+      return backends.acquire({ ...options, after: position });
     });
   }
 }

@@ -18,7 +18,7 @@ import {
   isTermination,
   serverErrorOf,
   TERMINATED,
-  type Farewell,
+  type FatalError,
 } from '../client-errors.ts';
 import { ClusterStatements } from './cluster-statement.ts';
 import { Conversation, NO_STEPS } from './conversation.ts';
@@ -29,7 +29,7 @@ import type { ClientSession } from '../listener.ts';
 import type { Meter } from './meter.ts';
 import { nameAt, part } from './requests.ts';
 import { Route } from './route.ts';
-import { CANNOT_GO_ON, stateLost, Tenancy, type Tenant } from './tenancy.ts';
+import { FATAL_CODES, stateLost, BackendLease, type LeaseHolder } from './backend-lease.ts';
 import type { Traits } from '../sql/traits.ts';
 
 const HEAD = 5;
@@ -49,11 +49,24 @@ const STOPPED: ServerError = {
 };
 
 /** What the router does while a message waits: `move`, or work whose result the message needs. */
-type Errand = 'move' | (() => Promise<Result>);
-/** The answer to a cluster statement, whether a statement is refused, or what sends its signal. */
-type Result = Buffer | boolean | (() => void);
+type Task = 'move' | (() => Promise<TaskResult>);
+/** What a task has found for the waiting message, which is then decided on again. */
+type TaskResult =
+  /** No task has run for this message. */
+  | { kind: 'none' }
+  /** The router has executed a cluster statement. */
+  | { kind: 'answer'; bytes: Buffer }
+  /** The statement goes to the server as it is. */
+  | { kind: 'allowed' }
+  /** It must not run on the replica that has its transaction. */
+  | { kind: 'refused' }
+  /** It signals a session of this router. `send` does that when the server has run it. */
+  | { kind: 'signal'; send: () => void };
 
-export class Session implements ClientSession, Tenant, Reader, Observer {
+/** A constant, because each message resets the result. */
+const NO_RESULT: TaskResult = { kind: 'none' };
+
+export class Session implements ClientSession, LeaseHolder, Reader, Observer {
   readonly graceMs = 3_000;
   readonly conversation = new Conversation();
   readonly meter: Meter;
@@ -61,17 +74,17 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
   readonly #write: (bytes: Buffer) => boolean;
   readonly #backends: Backends;
   readonly #intake: Intake;
-  readonly #tenancy: Tenancy;
+  readonly #lease: BackendLease;
   readonly #route: Route;
   readonly #dispatch = new Dispatch(this.conversation, this);
   readonly #clusterStatements = new ClusterStatements();
   #gate: Gate = 'open';
-  /** The last errand, and the result that one has had for the next message. */
-  #errand: Errand = 'move';
-  #result: Result | null = null;
+  /** The last task, and the result that one has had for the next message. */
+  #task: Task = 'move';
+  #result = NO_RESULT;
   #attempt: Attempt | null = null;
   /** If set, the session is terminated with this error as soon as it is at rest. */
-  #farewell: Farewell | null = null;
+  #pendingFatal: FatalError | null = null;
 
   /** @param backend the connection with which the session begins; the client knows its parameters */
   constructor(
@@ -87,8 +100,8 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     this.#backends = backends;
     this.#intake = new Intake(socket, this);
     this.#route = new Route(backends);
-    this.#tenancy = new Tenancy(this, backends, backend);
-    this.#tenancy.tracker.senderPid = pid;
+    this.#lease = new BackendLease(this, backends, backend);
+    this.#lease.tracker.senderPid = pid;
     if (!backend.closed) backends.rests(backend);
     socket.on('drain', () => {
       this.backend?.resume();
@@ -108,7 +121,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
   }
 
   /** Ends the session with an error, as when a server is shut down. */
-  end(error: Farewell): void {
+  end(error: FatalError): void {
     if (this.hasEnded) return;
     this.#client.end(errorResponse({ ...error, severity: 'FATAL' }));
     this.#client.destroySoon();
@@ -116,10 +129,10 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
   }
 
   /** Ends the session as soon as it is outside a transaction and waits for nothing. */
-  endWhenAtRest(error: Farewell): void {
-    this.#farewell = error;
+  endWhenAtRest(error: FatalError): void {
+    this.#pendingFatal = error;
     const hasBegun = this.isWaiting || !this.conversation.rests || !this.#intake.isEmpty;
-    if (this.backend === null ? !hasBegun : this.#tenancy.rests && !this.isWaiting) this.end(error);
+    if (this.backend === null ? !hasBegun : this.#lease.rests && !this.isWaiting) this.end(error);
   }
 
   /** Like pg_terminate_backend(). A server would not notice a closed connection during a statement. */
@@ -131,7 +144,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
   }
 
   cancel(): Promise<void> {
-    return this.#tenancy.cancel();
+    return this.#lease.cancel();
   }
 
   get member(): string | null {
@@ -150,7 +163,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     return this.#gate === 'ended';
   }
   get backend(): Backend | null {
-    return this.#tenancy.backend;
+    return this.#lease.backend;
   }
   get isIdle(): boolean {
     return this.#isAnswered && !this.#intake.isMidMessage;
@@ -173,7 +186,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     this.#go('end');
     // A paused socket would not notice that the client has closed it.
     this.#client.resume();
-    this.#tenancy.leave(!this.#expectsAnswers || hasTimedOut(this.#client));
+    this.#lease.leave(!this.#expectsAnswers || hasTimedOut(this.#client));
   }
 
   // ------------------------------------------------------------------ the server connection
@@ -193,11 +206,11 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
   }
 
   mayBeIdle(): void {
-    this.#tenancy.mayBeIdle();
+    this.#lease.mayBeIdle();
   }
 
   yieldBackend(): Promise<boolean> {
-    return this.#tenancy.yield();
+    return this.#lease.yield();
   }
 
   progressed(): void {
@@ -207,23 +220,23 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
   answered(): void {
     const { backend } = this;
     if (backend === null || backend.closed) return;
-    this.#tenancy.answered(backend);
+    this.#lease.answered(backend);
     if (this.#isAnswered) {
       backend.showsRows = false;
       this.meter.answered(this.conversation.status === 'I');
       if (this.#attempt !== null && this.#repeats(this.#attempt)) return;
     }
     if (awaitsAnswers(this.#gate)) this.#resume('resume');
-    if (this.backend !== backend || !this.#tenancy.rests) return;
-    if (this.#farewell !== null && !this.isWaiting) return this.end(this.#farewell);
+    if (this.backend !== backend || !this.#lease.rests) return;
+    if (this.#pendingFatal !== null && !this.isWaiting) return this.end(this.#pendingFatal);
     this.#dispatch.closePortals();
-    this.#tenancy.offer(backend);
+    this.#lease.offer(backend);
   }
 
   /** Reports the outcome of the client's requests after the server connection was lost. */
   lost({ error, partly }: Pick<Loss, 'error' | 'partly'>): void {
     // The answer with the session's state may have arrived together with the server's end.
-    const read = this.#tenancy.tracker.decisiveRead;
+    const read = this.#lease.tracker.decisiveRead;
     if (read !== null) return void read.then(() => this.lost({ error, partly }));
     // The shutdown of a replica looks like pg_terminate_backend(), whose read is not to be repeated.
     const attempt = this.#attempt;
@@ -235,7 +248,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
 
   /** @param report replaces the usual error for the unanswered requests */
   #lose(error: ServerError | null, partly: boolean, report?: ServerError): void {
-    const tie = this.#tenancy.lost(error);
+    const tie = this.#lease.lost(error);
     if (this.hasEnded) return;
     this.drained();
     if (partly) {
@@ -254,9 +267,9 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
   #repeats(attempt: Attempt): boolean {
     const { conversation } = this;
     const { errorCode } = conversation;
-    const repeats = this.#route.isDisguised(attempt.backend)
+    const repeats = this.#route.isSplitReplica(attempt.backend)
       ? isWorthRepeating(errorCode) && this.#route.leavesReplica(attempt.backend)
-      : this.#tenancy.startsAfresh(attempt.backend, errorCode);
+      : this.#lease.retriesInNewProcess(attempt.backend, errorCode);
     if (!repeats) {
       this.#passAttemptOn();
       return false;
@@ -311,11 +324,11 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
   held(): void {
     // The server holds its answers back until the end of their request.
     if (this.conversation.isUnsynced) this.send(FLUSH);
-    if (this.isWaiting) void this.#run(this.#errand);
+    if (this.isWaiting) void this.#run(this.#task);
   }
 
-  #wait(errand: Errand): 'hold' {
-    this.#errand = errand;
+  #wait(task: Task): 'hold' {
+    this.#task = task;
     return this.#hold('wait');
   }
 
@@ -324,18 +337,18 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     return 'hold';
   }
 
-  async #run(errand: Errand): Promise<void> {
+  async #run(task: Task): Promise<void> {
     const { conversation } = this;
     this.meter.waits(true);
     try {
-      if (errand === 'move') await this.#tenancy.move(this.#route);
-      else this.#result = await errand();
+      if (task === 'move') await this.#lease.move(this.#route);
+      else this.#result = await task();
     } catch (error) {
       const refusal = (conversation.refusal = serverErrorOf(error));
-      if (errand === 'move' && CANNOT_GO_ON.test(refusal.code)) this.end(refusal);
+      if (task === 'move' && FATAL_CODES.test(refusal.code)) this.end(refusal);
     }
     this.meter.waits(false);
-    this.#resume(errand === 'move' && conversation.refusal === null ? 'place' : 'resume');
+    this.#resume(task === 'move' && conversation.refusal === null ? 'place' : 'resume');
   }
 
   decide(type: string, bytes: Buffer, at: number, end: number): Decision {
@@ -345,7 +358,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     const decision = this.#decide(type, bytes, at, end);
     if (this.hasEnded) return 'hold';
     if (decision !== 'hold') {
-      this.#result = null;
+      this.#result = NO_RESULT;
       if (this.#gate !== 'open') this.#go('pass');
     }
     return decision;
@@ -380,7 +393,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
         this.#leave();
         return 'drop';
       default:
-        return this.#violates(
+        return this.#protocolViolation(
           type === INVALID
             ? 'invalid message length'
             : `invalid frontend message type ${bytes[at]}`,
@@ -388,7 +401,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     }
   }
 
-  #violates(text: string): Decision {
+  #protocolViolation(text: string): Decision {
     this.end({ code: '08P01', message: text });
     return 'drop';
   }
@@ -406,7 +419,8 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
   #request(type: string, bytes: Buffer, at: number, end: number): Decision {
     const { conversation, backend } = this;
     // PostgreSQL does the same. If the message were queued, both sides would wait for ever.
-    if (conversation.copiesIn) return this.#violates('unexpected message during COPY from stdin');
+    if (conversation.copiesIn)
+      return this.#protocolViolation('unexpected message during COPY from stdin');
     if (this.#gate === 'restored' && conversation.skips && conversation.hasFailedHidden) {
       // The client has got the error as the answer to its query, and now expects ReadyForQuery.
       if (this.#sync() === 'forward') this.send(SYNC);
@@ -424,7 +438,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
       this.#place(type, bytes, at, end) ??
       (traits === undefined ? null : this.#guard(type, traits, backend!));
     if (decision !== null) return decision;
-    const signal = typeof this.#result === 'function' ? this.#result : null;
+    const signal = this.#result.kind === 'signal' ? this.#result.send : null;
     const verdict = this.#dispatch.enter(type, bytes, at, end, backend, signal);
     if (verdict === 'queue' || verdict === 'restore') return this.#hold(verdict);
     this.meter.asks(type === 'Q');
@@ -443,7 +457,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     const route = this.#route;
     if (backend !== null && !this.#isAnswered) {
       // The next request may need another server, but only the pending answers show if it can move.
-      const mayMove = backend.retired || route.isDisguised(backend);
+      const mayMove = backend.retired || route.isSplitReplica(backend);
       return mayMove && !conversation.isUnsynced ? this.#hold('queue') : null;
     }
     const isPlaced = this.#gate === 'placed' && backend !== null;
@@ -455,10 +469,10 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     const { status, request: number } = conversation;
     route.repeatable = null;
     const isShared = status === 'I' && backend!.served === 'several' && !backend!.retired;
-    const request = route.isDisguised(backend!)
+    const request = route.isSplitReplica(backend!)
       ? repeatable
       : isShared
-        ? this.#dispatch.delicateAt(type, bytes, at, end)
+        ? this.#dispatch.retryableSetAt(type, bytes, at, end)
         : null;
     if (request === null) return null;
     this.#attempt = new Attempt({ request, backend: backend!, status, modes, number });
@@ -472,7 +486,7 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     const { status } = this.conversation;
     if (this.#backends.endpoint === 'write')
       return backend !== null && (status !== 'I' || !backend.retired);
-    const { stale, state } = this.#tenancy.tracker;
+    const { stale, state } = this.#lease.tracker;
     const isFree = stale !== 'yes' && state.tie === null;
     return this.#route.choose(status, backend, isFree, () => this.#dispatch.requestAt(bytes, at));
   }
@@ -490,12 +504,14 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
 
   /** Refuses a statement that a replica would run, with another effect than the primary. */
   #guard(type: string, traits: Traits, backend: Backend): Decision | null {
-    if (!this.#route.isDisguised(backend)) return null;
+    if (!this.#route.isSplitReplica(backend)) return null;
     // A failed transaction refuses the statement by itself. One that is not parsed may end it.
     if (this.conversation.status === 'E' && traits.steps[0] === 'work') return null;
-    const forbids = this.#result ?? this.#route.forbids(traits);
-    if (forbids instanceof Promise) return this.#wait(() => forbids);
-    if (forbids === false) return null;
+    const { kind } = this.#result;
+    const forbids = kind === 'none' ? this.#route.forbids(traits) : kind !== 'allowed';
+    if (forbids instanceof Promise)
+      return this.#wait(async () => ({ kind: (await forbids) ? 'refused' : 'allowed' }));
+    if (!forbids) return null;
     this.#dispatch.refuse(type, backend, NEEDS_PRIMARY);
     return 'drop';
   }
@@ -509,18 +525,19 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     { signals }: Traits,
   ): Decision | null {
     const { conversation, backend } = this;
-    if (this.#result !== null || conversation.status === 'E') return null;
-    if (conversation.status === 'T' && backend !== null && this.#route.isBound(backend))
+    if (this.#result.kind !== 'none' || conversation.status === 'E') return null;
+    if (conversation.status === 'T' && backend !== null && this.#route.isPinnedToReplica(backend))
       return null;
     const pid = this.#dispatch.pidAt(type, bytes, at, end);
     if (pid === null) return null;
-    const { mayHaveRole } = this.#tenancy.tracker;
+    const { mayHaveRole } = this.#lease.tracker;
     return this.#wait(async () => {
-      const send = await this.#backends.aim(pid, signals!, mayHaveRole).catch(() => null);
-      if (send === null || signals === 'terminate' || this.backend !== null) return send ?? false;
+      const send = await this.#backends.prepareSignal(pid, signals!, mayHaveRole).catch(() => null);
+      if (send === null) return { kind: 'allowed' };
+      if (signals === 'terminate' || this.backend !== null) return { kind: 'signal', send };
       // All connections may be busy, perhaps with the statement that is to be canceled.
       send();
-      return () => undefined;
+      return { kind: 'signal', send: () => undefined };
     });
   }
 
@@ -535,20 +552,24 @@ export class Session implements ClientSession, Tenant, Reader, Observer {
     // If the statement fails, its Execute message must not be taken for that of an earlier one.
     this.#dispatch.closePortals();
     if (typeof answer !== 'string') this.reply(answer);
-    else if (this.#result === null) return this.#wait(() => this.#backends.carryOut(answer));
-    else this.reply(this.#result as Buffer);
+    else if (this.#result.kind === 'answer') this.reply(this.#result.bytes);
+    else
+      return this.#wait(async () => ({
+        kind: 'answer',
+        bytes: await this.#backends.carryOut(answer),
+      }));
     if (type === 'Q') this.reply(readyForQuery());
     return 'drop';
   }
 
   note(traits: Traits, backend: Backend): (() => void) | null {
-    const { tracker } = this.#tenancy;
+    const { tracker } = this.#lease;
     tracker.note(traits, backend, this.#backends);
     this.#route.note(traits, backend);
     return traits.discards ? tracker.discarding() : null;
   }
 
-  get doubtsBackslash(): boolean {
-    return this.#tenancy.misreadsBackslash;
+  get hasNonstandardBackslash(): boolean {
+    return this.#lease.hasNonstandardBackslash;
   }
 }

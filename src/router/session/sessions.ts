@@ -68,7 +68,7 @@ export class RouterSessions implements Sessions {
       endpoint,
       consistency,
       readOnly,
-      acquire: (wish) => servers.acquire(login, wish),
+      acquire: (options) => servers.acquire(login, options),
       rests: (backend) => servers.rests(backend),
       release: (backend, usable) => servers.release(backend, usable),
       isRunning: (backend) => servers.acceptsLogins(backend),
@@ -80,7 +80,7 @@ export class RouterSessions implements Sessions {
       position: () => servers.position(),
       isUserDefined: (name) => !servers.builtIn.has(name),
       requirePassword: () => login.requirePassword(),
-      aim: async (pid, signal, hasOtherRole) => {
+      prepareSignal: async (pid, signal, hasOtherRole) => {
         const rights = hasOtherRole ? null : await login.reach();
         // A user may always cancel its own statements.
         const own = { pid, user, ...rights };

@@ -86,8 +86,8 @@ describe('the traits of a statement', () => {
   });
 
   const LONG = ` /* ${'x'.repeat(70_000)} */`;
-  const traitsIn = (text: string, doubtsBackslash = false) =>
-    traitsAt(Buffer.from(`${text}\0`), 0, Buffer.byteLength(text), doubtsBackslash);
+  const traitsIn = (text: string, hasNonstandardBackslash = false) =>
+    traitsAt(Buffer.from(`${text}\0`), 0, Buffer.byteLength(text), hasNonstandardBackslash);
 
   it.each([
     'set app.a = 1',

@@ -17,18 +17,19 @@ export const loadParser = loadModule;
 
 /**
  * Returns the traits of the statement from `from` to `end`, which may not have arrived completely.
- * @param doubtsBackslash whether the server may read a backslash otherwise than the parser does
+ * @param hasNonstandardBackslash whether the server may read a backslash otherwise than the parser does
  */
 export function traitsAt(
   bytes: Buffer,
   from: number,
   end: number,
-  doubtsBackslash = false,
+  hasNonstandardBackslash = false,
 ): Traits {
   if (from > end || end >= bytes.length) return ANYTHING;
   if (last.bytes === bytes && last.from === from) return last.traits;
   const text = bytes.toString('utf8', from, end);
-  const isReadable = text.length <= PARSED_BYTES && !(doubtsBackslash && text.includes('\\'));
+  const isReadable =
+    text.length <= PARSED_BYTES && !(hasNonstandardBackslash && text.includes('\\'));
   last.traits = isReadable ? traitsOf(text) : traitsByWords(text);
   last.bytes = bytes;
   last.from = from;

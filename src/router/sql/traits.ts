@@ -39,7 +39,7 @@ export interface Traits extends Findings {
   /** It may change a setting, if only for the transaction. */
   sets: boolean;
   /** It does nothing but change settings, of which a server process may refuse one for its past. */
-  setsDelicate: boolean;
+  setsProcessDependent: boolean;
   /** It is DISCARD ALL. */
   discards: boolean;
   /** It leaves something in the session, such as a setting or a temporary table. */
@@ -84,7 +84,7 @@ export const ANYTHING: Traits = {
   deallocates: null,
   seesPrepared: true,
   sets: true,
-  setsDelicate: false,
+  setsProcessDependent: false,
   discards: false,
   leavesState: true,
   defines: true,
@@ -253,7 +253,7 @@ export function traitsIn(statements: [string, Node][]): Traits {
     deallocates: freed === undefined ? null : (freed.name ?? 'all'),
     seesPrepared: seesPrepared || relations.has('pg_prepared_statements'),
     sets: functions.has('set_config') || statements.some(([kind]) => SETS.has(kind)),
-    setsDelicate:
+    setsProcessDependent:
       [...customSettings].some((name) => name.includes('.') || name === 'temp_buffers') &&
       statements.every(([kind]) => kind === 'VariableSetStmt' || kind === 'SelectStmt') &&
       [...names, ...selected].every((name) => name === 'set_config' || name === 'text'),

@@ -117,7 +117,7 @@ export abstract class Executor {
     const end = await (this.view.mayChange(traits, analysis)
       ? this.view.watching(request, traits, analysis, async (lasts) => {
           if (lasts) this.leavesState(analysis);
-          return traits.setsDelicate
+          return traits.setsProcessDependent
             ? this.#set(request, analysis, traits)
             : this.#run(request, analysis);
         })

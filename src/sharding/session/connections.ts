@@ -8,14 +8,14 @@ import {
   isTermination,
   serverErrorOf,
   TERMINATED,
-  type Farewell,
+  type FatalError,
 } from '../../router/client-errors.ts';
 import type { Backend, Loss } from '../../router/servers/backend.ts';
-import type { Wish } from '../../router/servers/servers.ts';
+import type { AcquireOptions } from '../../router/servers/servers.ts';
 import type { Meter } from '../../router/session/meter.ts';
 import { NO_STATE, restoreState, type SessionState } from '../../router/session/session-state.ts';
 import { StateTracker } from '../../router/session/state-tracker.ts';
-import { CANNOT_GO_ON, stateLost } from '../../router/session/tenancy.ts';
+import { FATAL_CODES, stateLost } from '../../router/session/backend-lease.ts';
 import type { Effects } from '../../router/sql/stored-code.ts';
 import { FUNCTION_CALL, type Traits } from '../../router/sql/traits.ts';
 import { UpstreamError } from '../../wire/client.ts';
@@ -33,7 +33,7 @@ export interface Nodes {
   /** Returns a connection that has the given session state, or that of a new connection. */
   acquire(
     node: string,
-    wish: Pick<Wish, 'state' | 'traces' | 'isUrgent' | 'needsNewProcess'>,
+    options: Pick<AcquireOptions, 'state' | 'traces' | 'isUrgent' | 'needsNewProcess'>,
   ): Promise<Backend>;
   /** The session is outside a transaction: others may take the connection. */
   rests(node: string, backend: Backend): void;
@@ -50,7 +50,7 @@ export interface Nodes {
 export interface Tenant extends LineClient {
   readonly meter: Meter;
   /** The session can't go on. */
-  end(error: Farewell): void;
+  end(error: FatalError): void;
 }
 
 export class Connections implements LineHolder {
@@ -158,18 +158,18 @@ export class Connections implements LineHolder {
       }
     } catch (error) {
       const report = serverErrorOf(error);
-      if (CANNOT_GO_ON.test(report.code)) this.#tenant.end(report);
+      if (FATAL_CODES.test(report.code)) this.#tenant.end(report);
       throw error;
     }
   }
 
-  async #acquire(node: string, wish: Parameters<Nodes['acquire']>[1]): Promise<Backend> {
+  async #acquire(node: string, options: Parameters<Nodes['acquire']>[1]): Promise<Backend> {
     const { nodes } = this;
     const { meter } = this.#tenant;
     this.interrupts.check();
     meter.waits(true);
     return this.interrupts
-      .during(nodes.acquire(node, wish), (late) => nodes.release(node, late, true))
+      .during(nodes.acquire(node, options), (late) => nodes.release(node, late, true))
       .finally(() => meter.waits(false));
   }
 

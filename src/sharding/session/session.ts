@@ -4,7 +4,12 @@
  */
 import type { Backend } from '../../router/servers/backend.ts';
 import { lossError } from '../../router/session/lost-backend.ts';
-import { CANCELED, serverErrorOf, TERMINATED, type Farewell } from '../../router/client-errors.ts';
+import {
+  CANCELED,
+  serverErrorOf,
+  TERMINATED,
+  type FatalError,
+} from '../../router/client-errors.ts';
 import type { ClientSession } from '../../router/listener.ts';
 import type { Meter } from '../../router/session/meter.ts';
 import { FUNCTION_CALL } from '../../router/sql/traits.ts';
@@ -66,7 +71,7 @@ const FIRST_REQUEST_MS = 1_000;
 const BATCH_BYTES = 1024 * 1024;
 /** The most that is kept of the notifications that arrive during a statement. */
 const NOTIFIED_BYTES = 32 * 1024 * 1024;
-const TOO_MANY_NOTIFICATIONS: Farewell = {
+const TOO_MANY_NOTIFICATIONS: FatalError = {
   code: '54000',
   message: 'terminating connection because too many notifications have arrived during a statement',
 };
@@ -80,9 +85,9 @@ export class Session implements ClientSession, Waiting {
   /** Whether the session is outside a transaction, and has answered all that it has read. */
   #rests = true;
   /** The error with which the session ends as soon as it rests. */
-  #farewell: Farewell | null = null;
+  #pendingFatal: FatalError | null = null;
   /** Set once nothing more may be executed. The client gets this error after a commit has ended. */
-  #lastError: Farewell | null = null;
+  #lastError: FatalError | null = null;
   /** performance.now() when the last statement began, and when the last request was answered. */
   #statementAt = 0;
   #answeredAt = performance.now();
@@ -217,15 +222,15 @@ export class Session implements ClientSession, Waiting {
   }
 
   /** Reports an error to the client, and ends the session on all nodes. A commit is finished first. */
-  end(error: Farewell): void {
+  end(error: FatalError): void {
     this.#lastError ??= error;
     if (this.#transaction.isCommitting) return;
     this.#client.end(errorResponse({ ...this.#lastError, severity: 'FATAL' }));
     this.#abandon(true);
   }
 
-  endWhenAtRest(error: Farewell): void {
-    this.#farewell = error;
+  endWhenAtRest(error: FatalError): void {
+    this.#pendingFatal = error;
     if (this.#rests) this.end(error);
   }
 
@@ -360,8 +365,8 @@ export class Session implements ClientSession, Waiting {
       this.waitsSince = null;
       this.#rests = endsRequest && this.#transaction.status === 'I';
       this.meter.answered(this.#rests);
-      const farewell = this.#lastError ?? (this.#rests ? this.#farewell : null);
-      if (farewell !== null) return this.end(farewell);
+      const fatal = this.#lastError ?? (this.#rests ? this.#pendingFatal : null);
+      if (fatal !== null) return this.end(fatal);
       if (this.#rests) this.#connections.rest();
       this.#answeredAt = performance.now();
       this.#limits.update();

@@ -13,7 +13,7 @@ import type { Route } from './route.ts';
 import { restoreState } from './session-state.ts';
 import { StateTracker } from './state-tracker.ts';
 
-export interface Tenant extends BackendUser {
+export interface LeaseHolder extends BackendUser {
   readonly conversation: Conversation;
   /** Whether the client has sent only whole messages, and all are answered. */
   readonly isIdle: boolean;
@@ -26,7 +26,7 @@ export interface Tenant extends BackendUser {
  * The SQLSTATEs after which a session gets no connection any more: its login is refused, a setting
  * can't be restored, or its state was lost.
  */
-export const CANNOT_GO_ON = /^(?:28|3D|22|42|57P01)/;
+export const FATAL_CODES = /^(?:28|3D|22|42|57P01)/;
 
 /** Ends a session that has lost what it had in its server process. */
 export const stateLost = (what: string, cause: ServerError | null = null): ClientError =>
@@ -34,12 +34,12 @@ export const stateLost = (what: string, cause: ServerError | null = null): Clien
     detail: `The session can't continue with another server, because it has ${what}.`,
   });
 
-export class Tenancy {
+export class BackendLease {
   backend: Backend | null = null;
-  /** Backend.misreadsBackslash under the session's settings. */
-  misreadsBackslash: boolean;
+  /** Backend.hasNonstandardBackslash under the session's settings. */
+  hasNonstandardBackslash: boolean;
   readonly tracker = new StateTracker();
-  readonly #tenant: Tenant;
+  readonly #holder: LeaseHolder;
   readonly #backends: Backends;
   /** The server parameters last reported to the client, in the form of Backend.reported. */
   #reported: string;
@@ -53,26 +53,26 @@ export class Tenancy {
   #seenAt = 0;
 
   /** @param backend the connection with which the session begins; the client knows its parameters */
-  constructor(tenant: Tenant, backends: Backends, backend: Backend) {
-    this.#tenant = tenant;
+  constructor(holder: LeaseHolder, backends: Backends, backend: Backend) {
+    this.#holder = holder;
     this.#backends = backends;
     this.#reported = backend.reported;
-    this.misreadsBackslash = backend.misreadsBackslash;
+    this.hasNonstandardBackslash = backend.hasNonstandardBackslash;
     if (backend.closed) return;
     this.tracker.clean(backend);
     this.backend = backend;
-    backend.user = tenant;
+    backend.user = holder;
   }
 
   /** Whether the session has a server connection, and is idle outside a transaction. */
   get rests(): boolean {
-    return this.#isFree(this.backend) && this.#tenant.conversation.status === 'I';
+    return this.#isFree(this.backend) && this.#holder.conversation.status === 'I';
   }
 
   /** Like `rests`, even if the client believes that it is in a transaction. */
   #isFree(backend: Backend | null): boolean {
     return (
-      backend === this.backend && backend?.status === 'I' && !backend.closed && this.#tenant.isIdle
+      backend === this.backend && backend?.status === 'I' && !backend.closed && this.#holder.isIdle
     );
   }
 
@@ -84,7 +84,7 @@ export class Tenancy {
     const name = backend.borrowedName === null ? null : backend.parameters.get('application_name');
     if (name === backend.initialName) this.tracker.assigned([]);
     this.#reported = backend.reported;
-    this.misreadsBackslash = backend.misreadsBackslash;
+    this.hasNonstandardBackslash = backend.hasNonstandardBackslash;
   }
 
   /** The session rests: others may take its connection, as soon as its state is known. */
@@ -92,34 +92,34 @@ export class Tenancy {
     const { tracker } = this;
     tracker.transactionEnded();
     if (tracker.reading !== null || this.#cancels > 0) return;
-    if (tracker.stale === 'yes') void tracker.read(backend).then(() => this.#tenant.answered());
+    if (tracker.stale === 'yes') void tracker.read(backend).then(() => this.#holder.answered());
     else this.#backends.rests(backend);
   }
 
   /** Uses a pause of the client to read what a crash would lose. */
   mayBeIdle(): void {
     const { backend, tracker } = this;
-    const { request } = this.#tenant.conversation;
+    const { request } = this.#holder.conversation;
     const isIdle = request === this.#seenAt && this.rests;
     this.#seenAt = request;
     if (isIdle && tracker.isAtRisk)
       void tracker
         .update(backend!, () => this.#isFree(backend) && this.rests)
-        .then(() => this.#tenant.answered());
+        .then(() => this.#holder.answered());
   }
 
   /** Cancels the statement that runs, or waits for a server. */
   async cancel(): Promise<void> {
     this.#wait?.giveUp(new ClientError(CANCELED.code, CANCELED.message));
     const { backend } = this;
-    const { conversation } = this.#tenant;
+    const { conversation } = this.#holder;
     if (backend === null || (!conversation.isBusy && !conversation.isUnsynced)) return;
     this.#cancels += 1;
     try {
       await backend.connection.cancel();
     } finally {
       this.#cancels -= 1;
-      if (this.backend?.isAnswered === true) this.#tenant.answered();
+      if (this.backend?.isAnswered === true) this.#holder.answered();
     }
   }
 
@@ -140,7 +140,7 @@ export class Tenancy {
   }
 
   /** Has the next request run in a new process, if that may not give this error. */
-  startsAfresh(backend: Backend, errorCode: string | null): boolean {
+  retriesInNewProcess(backend: Backend, errorCode: string | null): boolean {
     if (!this.tracker.blamesOthers(backend, errorCode)) return false;
     backend.retired = this.tracker.needsNewProcess = true;
     return true;
@@ -165,7 +165,7 @@ export class Tenancy {
     this.backend = null;
     if (backend === null) return;
     backend.user = null;
-    if (this.#tenant.conversation.isBusy) backend.standFor([backend], hangsUp);
+    if (this.#holder.conversation.isBusy) backend.standFor([backend], hangsUp);
     const release = (isUsable: boolean): void => this.#backends.release(backend, isUsable);
     const isUsable = rests && this.#cancels === 0 && this.tracker.leave(backend);
     if (typeof isUsable === 'boolean') release(isUsable);
@@ -178,16 +178,16 @@ export class Tenancy {
    * @throws the errors of Backends.acquire(), and ClientError
    */
   async move(route: Route): Promise<void> {
-    const { conversation } = this.#tenant;
+    const { conversation } = this.#holder;
     const old = this.backend;
     if (old !== null && old.status !== 'I') await old.run(route.leaveBy).catch(() => old.cut());
     if (old !== null) await this.yield(true);
     if (this.backend !== null) await this.#begin(this.backend, route).catch(() => old?.cut());
-    while (this.backend === null && conversation.refusal === null && !this.#tenant.hasEnded) {
+    while (this.backend === null && conversation.refusal === null && !this.#holder.hasEnded) {
       const backend = await this.#waitFor(route);
-      if (!this.#tenant.hasEnded) this.tracker.clean(backend);
-      if (!this.#tenant.hasEnded && !this.#isReady(backend)) await this.#prepare(backend, route);
-      if (this.#tenant.hasEnded || backend.closed || backend.retired)
+      if (!this.#holder.hasEnded) this.tracker.clean(backend);
+      if (!this.#holder.hasEnded && !this.#isReady(backend)) await this.#prepare(backend, route);
+      if (this.#holder.hasEnded || backend.closed || backend.retired)
         this.#backends.release(backend, backend.status === 'I' && !backend.closed);
       else this.#take(backend);
     }
@@ -196,7 +196,7 @@ export class Tenancy {
   #isReady({ state }: Backend): boolean {
     const { tracker } = this;
     const isUsual = !this.#wasTerminated && !tracker.hasLostUnchecked;
-    return isUsual && state === tracker.state && this.#tenant.conversation.status === 'I';
+    return isUsual && state === tracker.state && this.#holder.conversation.status === 'I';
   }
 
   /** A cancel request ends the wait. */
@@ -246,18 +246,18 @@ export class Tenancy {
     if (backend.reported !== this.#reported) {
       const known = new Map(JSON.parse(this.#reported) as [string, string][]);
       for (const [name, value] of backend.parameters)
-        if (known.get(name) !== value) this.#tenant.reply(parameterStatus(name, value));
+        if (known.get(name) !== value) this.#holder.reply(parameterStatus(name, value));
     }
     this.#reported = backend.reported;
-    this.misreadsBackslash = backend.misreadsBackslash;
+    this.hasNonstandardBackslash = backend.hasNonstandardBackslash;
     this.backend = backend;
-    backend.user = this.#tenant;
-    this.#tenant.moved();
+    backend.user = this.#holder;
+    this.#holder.moved();
   }
 
   /** Puts the server into the client's transaction, which has run nothing yet or has failed. */
   async #begin(backend: Backend, route: Route): Promise<void> {
-    const { conversation } = this.#tenant;
+    const { conversation } = this.#holder;
     if (conversation.status === 'T') await backend.run(route.beginning);
     if (conversation.status !== 'E') return;
     await backend.run('begin; rollback to pgorbit').catch((error: unknown) => {
