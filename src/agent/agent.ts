@@ -624,28 +624,27 @@ export class Agent {
   }
 
   #changed(): void {
-    this.#topology?.update();
-    if (this.#bulletin !== undefined) this.monitor.look();
-    this.decider?.soon();
-    this.keeper?.look();
+    this.#topology.update();
+    this.monitor.look();
+    this.decider.soon();
+    this.keeper.look();
     this.primaries.look();
     this.changes.look();
-    for (const one of this.view?.cluster?.document.applied ?? []) this.events.copy(eventOf(one));
-    if (this.view !== undefined)
-      this.#life.run('telling of operations', async () => this.operations.look());
+    for (const one of this.view.cluster?.document.applied ?? []) this.events.copy(eventOf(one));
+    this.#life.run('telling of operations', async () => this.operations.look());
     this.#leaseBell.ring();
     this.#standing.changed(this.#life);
-    this.#addresses?.look();
-    if (this.view !== undefined) this.transport.closeRevoked();
+    this.#addresses.look();
+    this.transport.closeRevoked();
     this.#certificateBell.ring();
     this.#shardsBell.ring();
     this.#callbacks.due.ring();
-    this.#bulletin?.hurryFor(this.view.groups.values());
+    this.#bulletin.hurryFor(this.view.groups.values());
     this.#life.run('following the documents', async () => {
       await this.members.update();
       this.#topology.update();
     });
-    for (const service of Object.values(this.services ?? {}))
+    for (const service of Object.values(this.services))
       this.#life.run('following the documents', () => service.update());
   }
 
