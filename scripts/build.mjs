@@ -51,6 +51,16 @@ if (dist !== at('dist') && existsSync(dist)) throw new Error(`${dist} exists alr
 const fresh = `${dist}.new-${process.pid}`;
 const old = `${dist}.old-${process.pid}`;
 
+/** For src/system/shell-program.ts. */
+const SHELL_PROGRAMS = JSON.stringify(
+  Object.fromEntries(
+    readdirSync(at('src'), { recursive: true })
+      .filter((path) => path.endsWith('.sh'))
+      .sort()
+      .map((path) => [path, readFileSync(at(`src/${path}`), 'utf8')]),
+  ),
+);
+
 /**
  * A process keeps its source in memory, with two bytes for each character if a single one needs
  * them. esbuild escapes all but those in regular expressions.
@@ -79,7 +89,7 @@ async function bundle(name, entryPoints, options = {}) {
     legalComments: 'none',
     lineLimit: 160,
     external: ['pg-native'],
-    define: { __dirname: 'DIST' },
+    define: { __dirname: 'DIST', SHELL_PROGRAMS },
     banner: { js: PRELUDE },
     metafile: true,
     ...options,
@@ -99,7 +109,7 @@ async function bundleCommandLine() {
     {
       format: 'cjs',
       supported: { 'dynamic-import': false },
-      define: { __dirname: 'DIST', 'import.meta': 'IMPORT_META' },
+      define: { __dirname: 'DIST', SHELL_PROGRAMS, 'import.meta': 'IMPORT_META' },
       banner: { js: `(function (module, IMPORT_META) { 'use strict';\n${prelude}` },
       footer: { js: '})' },
     },

@@ -12,6 +12,7 @@ verb=$1 root=$2 uid=$3
 shift 3
 confined="setpriv --reuid $uid --regid $uid --clear-groups --bounding-set $capabilities env -i PATH=$PATH"
 
+# shellcheck disable=SC2086 # $confined is a command with its arguments.
 case $verb in
 exec) exec nsenter --target "$root" --mount --pid --ipc --uts --net $confined "$@" ;;
 run) exec unshare --mount --pid --ipc --uts --cgroup --fork sh "$0" inside "$root" "$uid" "$@" ;;

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Bash reads this before each command. The folder and the exported variables last from one to the
 # next, as in one terminal.
 set -e -o pipefail

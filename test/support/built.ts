@@ -27,7 +27,7 @@ function isStale(): boolean {
 
 function newestSource(): number {
   const sources = readdirSync(join(ROOT, 'src'), { recursive: true, withFileTypes: true }).filter(
-    (entry) => /\.(tsx?|css|html)$/.test(entry.name) && !entry.name.endsWith('.test.ts'),
+    (entry) => /\.(tsx?|css|html|sh)$/.test(entry.name) && !entry.name.endsWith('.test.ts'),
   );
   return Math.max(...sources.map((entry) => statSync(join(entry.parentPath, entry.name)).mtimeMs));
 }

@@ -14,6 +14,7 @@ import {
   folderKey,
   sendSignal,
 } from '../../system/proc.ts';
+import { shellProgram } from '../../system/shell-program.ts';
 import { shellWord } from '../../system/shell-word.ts';
 import { runningAgent } from './pid-file.ts';
 
@@ -23,27 +24,6 @@ const STEADY_MS = 10_000;
 const REPLACE_MS = 1_000;
 
 /**
- * $1 is the agent's folder. The agent's command is in the environment, so that a search for the
- * agent's command line does not find the keeper. A line from the agent says that it is steady.
- *
- * The keeper gives up if another agent has locked the folder, and if agent.pid is gone: an agent has
- * then exited on request, or the folder was deleted. It also does so if the new agent is asked to
- * exit before it has a keeper: by a signal (130, 143), or through pgorbit (ASKED_TO_END in run.ts).
- */
-const SCRIPT = `dir=$1 deaths=\${PGORBIT_AGENT_DEATHS:-0}
-eval "set -- $PGORBIT_AGENT_COMMAND"
-unset PGORBIT_AGENT_COMMAND
-vacant() { [ -e "$dir/agent.pid" ] && flock -n "$dir/." true; }
-while read -r line; do deaths=0; done
-while [ -e "$dir/agent.pid" ]; do
-  case $deaths in 0) sleep 0.2;; 1) sleep 0.5;; 2) sleep 1;; 3) sleep 2;; 4) sleep 5;; *) sleep 10;; esac
-  vacant || { sleep 1; vacant; } || exit
-  deaths=$((deaths + 1))
-  PGORBIT_AGENT_DEATHS=$deaths setsid "$@" </dev/null
-  case $? in 0|10|130|143) exit;; esac
-done`;
-
-/**
  * Gives this process, the agent of `dir`, a keeper, and a new one whenever that is killed.
  * @param asked aborts when the agent is asked to exit, which ends the keeper
  */
@@ -51,7 +31,7 @@ export function keepAlive(dir: string, asked: AbortSignal, log: Log): void {
   if (asked.aborted) return;
   const args = process.argv.slice(1).filter((word) => word !== '--take-over');
   const command = withPrecedence([process.execPath, ...process.execArgv, ...args]);
-  const keeper = spawn('/bin/sh', ['-c', SCRIPT, NAME, dir], {
+  const keeper = spawn('/bin/sh', ['-c', shellProgram('common/process/keeper.sh'), NAME, dir], {
     detached: true,
     stdio: ['pipe', 'inherit', 'inherit'],
     env: { ...process.env, PGORBIT_AGENT_COMMAND: command.map(shellWord).join(' ') },
