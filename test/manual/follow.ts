@@ -12,7 +12,9 @@ import { stepsOf, type Sitting } from './script.ts';
 async function whatLacks(sitting: Sitting): Promise<string | null> {
   for (const program of ['bash', 'script', 'psql', ...(sitting.programs ?? [])])
     if ((await which(program, process.env['PATH'] ?? '')) === null) return `there is no ${program}`;
-  if (sitting.fullBuild && fullBuild(18) === null) return 'PGORBIT_POSTGRES_18 names no full build';
+  for (const major of [sitting.fullBuild ? 18 : undefined, sitting.installed])
+    if (major !== undefined && fullBuild(major) === null)
+      return `PGORBIT_POSTGRES_${major} names no full build`;
   if (!readFileSync('/proc/filesystems', 'utf8').includes('overlay'))
     return 'the kernel has not loaded overlayfs';
   return whyNoLab();

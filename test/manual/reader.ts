@@ -26,26 +26,36 @@ const PREPARE = `
   echo '\\set ON_ERROR_STOP on' >${HOME}/.psqlrc
   echo "export HOME=${HOME} SHELL=/bin/bash PRINTED=${PRINTED} FULL_BUILD='$1'; cd" >/run/reader/state`;
 
+/** Makes the build in $0 appear where Debian installs the major version $1. */
+const INSTALL = `
+  [ ! "$0" -ef /usr/lib/postgresql/$1 ] || exit 0
+  mkdir -p /run/reader/postgresql /run/reader/postgresql-work
+  ln -s "$0" /run/reader/postgresql/$1
+  mount -t overlay overlay /usr/lib/postgresql \\
+    -o lowerdir=/usr/lib/postgresql,upperdir=/run/reader/postgresql,workdir=/run/reader/postgresql-work`;
+
 export class Reader {
   readonly #lab: Lab;
   readonly #hosts: Record<string, string>;
   readonly #first: string;
+  readonly #installed: number | undefined;
   #commands = 0;
 
-  private constructor(lab: Lab, hosts: Record<string, string>) {
+  private constructor(lab: Lab, hosts: Record<string, string>, installed: number | undefined) {
+    this.#installed = installed;
     this.#lab = lab;
     this.#hosts = hosts;
     this.#first = lab.machines[0]!.name;
   }
 
-  static async create({ machines = { h1: 'db1' } }: Sitting): Promise<Reader> {
-    const build = fullBuild(18);
+  static async create({ machines = { h1: 'db1' }, installed }: Sitting): Promise<Reader> {
+    const builds = [18, installed].map((major) => (major === undefined ? null : fullBuild(major)));
     const lab = await Lab.create({
       machines: Object.values(machines),
       diskSize: '16G',
-      visible: build === null ? [] : [dirname(build)],
+      visible: builds.filter((build) => build !== null).map((build) => dirname(build)),
     });
-    const reader = new Reader(lab, machines);
+    const reader = new Reader(lab, machines, installed);
     try {
       for (const { name } of lab.machines) await reader.#prepare(name);
     } catch (error) {
@@ -79,8 +89,9 @@ export class Reader {
   async follow(step: Step): Promise<string> {
     await this.act(step.before);
     let { text } = step;
-    for (const [name, value] of Object.entries(step.values ?? {}))
-      text = text.split(name).join(await this.run(`value="${value}"; printf %s "$value"`));
+    for (const [name, value] of await this.#expand(step.values))
+      text = text.split(name).join(value);
+    const shownAs = await this.#expand(step.shownAs);
     let printed = '';
     if (step.addTo !== undefined) await this.#add(text, ...step.addTo);
     else
@@ -88,7 +99,7 @@ export class Reader {
         printed += await this.run(codeFor({ ...step, text }), name);
     await writeFile(this.#lab.machine(this.#first).path(PRINTED), printed);
     await this.act(step.after);
-    return printed;
+    return shownAs.reduce((rest, [name, value]) => rest.split(value).join(name), printed);
   }
 
   /**
@@ -117,10 +128,21 @@ export class Reader {
     throw new Error(`${name}$ ${code}\nended with ${exit}:\n${await output()}${stderr}`);
   }
 
+  async #expand(values: Record<string, string> = {}): Promise<[name: string, value: string][]> {
+    const expanded: [string, string][] = [];
+    for (const [name, value] of Object.entries(values))
+      expanded.push([name, await this.run(`value="${value}"; printf %s "$value"`)]);
+    return expanded;
+  }
+
   async #prepare(name: string): Promise<void> {
-    const command = ['bash', '-ec', PREPARE, ROOT, fullBuild(18) ?? ''];
-    const { code, stderr } = await this.#lab.machine(name).run(command);
-    if (code !== 0) throw new Error(`${name} could not be prepared: ${stderr}`);
+    const major = this.#installed;
+    const scripts = [[PREPARE, ROOT, fullBuild(18) ?? '']];
+    if (major !== undefined) scripts.push([INSTALL, dirname(fullBuild(major)!), String(major)]);
+    for (const script of scripts) {
+      const { code, stderr } = await this.#lab.machine(name).run(['bash', '-ec', ...script]);
+      if (code !== 0) throw new Error(`${name} could not be prepared: ${stderr}`);
+    }
   }
 
   async #add(fragment: string, file: string, ...keys: string[]): Promise<void> {

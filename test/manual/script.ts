@@ -21,6 +21,8 @@ export interface Note extends Excerpt {
   on?: string[];
   /** The values of placeholders. The shell expands them. */
   values?: Record<string, string>;
+  /** What the page prints in the place of these values, which the shell expands, in the output. */
+  shownAs?: Record<string, string>;
   /** The command that gets the piece on its standard input. */
   into?: string;
   /** The manifest to which the piece is added, and the keys that lead to its place. */
@@ -48,6 +50,8 @@ export interface Sitting {
   programs?: string[];
   /** Whether a full build of PostgreSQL 18 is needed. Its programs are in $FULL_BUILD. */
   fullBuild?: boolean;
+  /** The major version whose full build each machine has in the place of Debian's package. */
+  installed?: number;
   scripts: Script[];
 }
 

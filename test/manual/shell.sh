@@ -42,5 +42,17 @@ until_printed() {
   cat /run/reader/attempt
 }
 
+# Repeats the command on standard input until the status that it prints is that of a cluster at rest:
+# nothing runs, the archive is not behind, and all members are at one LSN. Shows only that output.
+at_rest() {
+  eventually "output=\$($(cat)); echo \"\$output\"; is_at_rest \"\$output\""
+  cat /run/reader/attempt
+}
+
+is_at_rest() {
+  ! grep -qE '^Operation |Running:|behind by [^0]' <<<"$1" &&
+    [ "$(grep -E ' (running|streaming) ' <<<"$1" | grep -oE ' [0-9A-F]+/[0-9A-F]+' | sort -u | wc -l)" = 1 ]
+}
+
 # Prints the ID of the newest DROP TABLE.
 last_drop() { pgorbit undo ls 2>/dev/null | awk '/DROP TABLE/ && !seen++ { print $1 }'; }

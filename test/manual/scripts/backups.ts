@@ -46,9 +46,20 @@ export const sitting: Sitting = {
     {
       page: 'docs/guide/undo.md',
       notes: [
-        { at: 'undo ls', before: `query 'drop table orders' -d shop`, shows: /DROP TABLE/ },
+        {
+          at: 'undo ls',
+          before: `query 'drop table orders' -d shop`,
+          shownAs: LAST_DROP,
+          shows: /DROP TABLE/,
+        },
         { at: '--since', shows: /public\.orders/ },
-        { at: 'undo 1-3000A28', values: LAST_DROP, answer: 'y', after: HAS_ORDER },
+        {
+          at: 'undo 1-3000A28',
+          values: LAST_DROP,
+          shownAs: LAST_DROP,
+          answer: 'y',
+          after: HAS_ORDER,
+        },
         {
           at: '--before',
           values: LAST_DROP,

@@ -5,6 +5,7 @@ const ALL = ['db1', 'db2', 'db3'];
 export const sitting: Sitting = {
   machines: { h1: 'db1', h2: 'db2', h3: 'db3' },
   programs: ['jq'],
+  installed: 17,
   scripts: [
     {
       page: 'docs/guide/production.md',
@@ -16,13 +17,17 @@ export const sitting: Sitting = {
         {
           at: 'cluster: shop',
           into: 'cat >shop.yaml',
-          values: { 'bin: /usr/lib/postgresql/17/bin': 'version: 18', '/mnt/backups': '$SHARED' },
+          values: { '/mnt/backups': '$SHARED' },
         },
-        { at: 'status --check', before: 'healthy', omit: /^(Operation | +(Backups|Running):)/ },
+        {
+          at: 'status --check',
+          before: `eventually "pgorbit status --check --json | jq -e .groups[0].backups.last"`,
+          into: 'at_rest',
+        },
         { at: 'host ls', on: ALL, lines: 4 },
         // The machines have no systemd.
         { at: 'install-service', on: ALL, values: { ' --now': '' }, shows: /systemctl/ },
-        { at: 'version()', on: ALL, shows: /PostgreSQL 18/ },
+        { at: 'version()', on: ALL, shows: /PostgreSQL 17/ },
         { at: '--all-hosts', shows: /(db\d\.lab:6432,?){3}/ },
         {
           at: 'host replace',

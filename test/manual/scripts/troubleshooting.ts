@@ -2,7 +2,7 @@ import type { Reader } from '../reader.ts';
 import type { Sitting } from '../script.ts';
 
 /** The production guide's cluster. A slot reaches its limit sooner, and no schedule interferes. */
-const MANIFEST = `sed -e 's|bin: /usr.*bin|version: 18|; s|/mnt/backups|'$SHARED'|; /verify:/d' \\
+const MANIFEST = `sed -e 's|/mnt/backups|'$SHARED'|; /verify:/d' \\
     -e 's|memory: auto|settings: { wal_level: logical, max_slot_wal_keep_size: 256MB }|' \\
     examples/production.yaml >shop.yaml`;
 
@@ -29,6 +29,7 @@ const lose =
 export const sitting: Sitting = {
   machines: { h1: 'db1', h2: 'db2', h3: 'db3' },
   programs: ['jq'],
+  installed: 17,
   scripts: [
     {
       page: 'docs/troubleshooting.md',
@@ -38,6 +39,7 @@ export const sitting: Sitting = {
         eventually "pgorbit status --check --json | jq -e '.groups[0].backups | .running == null and .last'"`,
       omit: /^ +(Router on|WAL archive:|Backups:)/,
       notes: [
+        { at: 'pgorbit status', into: 'at_rest' },
         {
           at: '--report',
           after: `jq -e '.missing == [] and (.hosts | map(.logs.agent | length > 0) | all and length == 3)' report.json`,
