@@ -1,6 +1,6 @@
 /**
- * What happens to a session whose commit waits for the quorum. docs/guide/three-node.md describes
- * this behaviour of PostgreSQL.
+ * What happens to a session whose commit waits for the quorum. docs/reference/quorum-commit.md
+ * describes this behaviour of PostgreSQL.
  */
 import type { Client } from 'pg';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';

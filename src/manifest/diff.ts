@@ -359,7 +359,7 @@ function shardingChanges(
   if (had !== undefined && wanted !== undefined && had !== wanted)
     return compare('sharding.engine', had, wanted, {
       reason: 'the engine is chosen when a sharded cluster is created',
-      instead: 'create another cluster, and copy the data as docs/guide/citus.md describes',
+      instead: 'create another cluster, and copy the data as docs/guide/move-to-citus.md describes',
     });
   return [
     ...compare('sharding.datanodes', was!, will!, refuseDatanodes(from, to, before, after)),

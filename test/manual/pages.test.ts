@@ -9,15 +9,22 @@ import { stepsOf, type Sitting } from './script.ts';
 /** The pages of which no command runs, with the reasons. */
 const NOT_RUN = {
   'docs/guide/citus.md': 'Citus is not among the tools that CI installs.',
+  'docs/guide/move-to-citus.md': 'Citus is not among the tools that CI installs.',
   'docs/guide/containers.md':
     'It needs a container engine. `npm run test:image` runs its example without one.',
 };
+
+/** The pages of the reference whose examples continue a guide. */
+const REFERENCE = ['router', 'router-operation', 'sharding'].map(
+  (name) => `docs/reference/${name}.md`,
+);
 
 const FOLDER = join(ROOT, 'test/manual');
 const guides = readdirSync(join(ROOT, 'docs/guide')).filter((name) => !name.includes('.zh-CN'));
 const pages = [
   'README.md',
   ...guides.map((name) => `docs/guide/${name}`),
+  ...REFERENCE,
   'docs/troubleshooting.md',
 ];
 const files = readdirSync(join(FOLDER, 'scripts'));

@@ -31,10 +31,6 @@ export const sitting: Sitting = {
           addTo: ['shop.yaml'],
           after: `pgorbit up shop.yaml; eventually 'pgorbit backup verify'`,
         },
-        {
-          at: 's3://backups/shop',
-          skip: 'The lab has no bucket. A tour has a folder and a bucket.',
-        },
         { at: 'pgorbit backup', into: 'between_jobs' },
         { at: 'backup rm', into: 'between_jobs' },
       ],
@@ -96,7 +92,6 @@ export const sitting: Sitting = {
           values: { REPOSITORY: '/srv/backups --key-file /etc/pgorbit/backup.key --compress zstd' },
         },
         { at: 'up shop.yaml', after: `${HAS_ORDER} ${ARCHIVED}` },
-        { at: 'promote n3', skip: 'It needs three machines; test/worst-day.pg.test.ts runs it.' },
       ],
     },
   ],

@@ -22,14 +22,22 @@ export const sitting: Sitting = {
     },
     {
       page: 'docs/guide/router.md',
+      notes: [{ at: 'router: true', addTo: ['pgorbit.yaml'], after: 'pgorbit up' }],
+    },
+    {
+      page: 'docs/reference/router.md',
       notes: [
-        { at: 'router: true', addTo: ['pgorbit.yaml'], after: 'pgorbit up' },
-        { at: 'idle_timeout', addTo: ['pgorbit.yaml'], after: 'pgorbit up' },
         {
           at: 'audit()',
           before: `query 'create function audit() returns int return 1'`,
           into: PSQL,
         },
+      ],
+    },
+    {
+      page: 'docs/reference/router-operation.md',
+      notes: [
+        { at: 'idle_timeout', addTo: ['pgorbit.yaml'], after: 'pgorbit up' },
         {
           at: 'add follower',
           into: `while read -r line; do

@@ -8,6 +8,12 @@ export const sitting: Sitting = {
       page: 'docs/guide/sharded.md',
       notes: [
         { at: 'create table orders', into: PSQL, shows: /975\s+982\s+1043/ },
+        { at: 'remove dn2', after: `query 'select count(*) from orders' | grep -x 3000` },
+      ],
+    },
+    {
+      page: 'docs/reference/sharding.md',
+      notes: [
         {
           at: 'update jobs',
           before: `query 'create table jobs (id int primary key, state text)'
@@ -15,7 +21,6 @@ export const sitting: Sitting = {
           into: PSQL,
           shows: /UPDATE 1/,
         },
-        { at: 'remove dn2', after: `query 'select count(*) from orders' | grep -x 3000` },
       ],
     },
   ],

@@ -18,6 +18,11 @@ export const sitting: Sitting = {
           shows: /tps = /,
         },
         { at: 'scale', after: 'healthy; pgorbit destroy --yes' },
+      ],
+    },
+    {
+      page: 'docs/guide/storage-host.md',
+      notes: [
         {
           at: 'host: storage',
           before: `for i in 67 68 69 70; do ip address add 172.25.9.$i dev lo; done

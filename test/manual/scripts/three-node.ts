@@ -2,7 +2,12 @@ import { FRESH_MS } from '../../../src/decide/group/context.ts';
 import { sleep } from '../../../src/system/lifecycle.ts';
 import type { Sitting } from '../script.ts';
 
-/** The hosts get machines of their own, so that two can be lost. */
+/** Creates the cluster again with a machine for each host, so that two can be lost. */
+const SPREAD = `pgorbit destroy --yes
+  sed -E 's/h([123]): 127.0.0.1/h\\1: db\\1/' examples/three-node.yaml >three-node.yaml
+  pgorbit up three-node.yaml
+  healthy`;
+
 export const sitting: Sitting = {
   machines: { h1: 'db1', h2: 'db2', h3: 'db3' },
   scripts: [
@@ -11,11 +16,18 @@ export const sitting: Sitting = {
       notes: [
         {
           at: 'cluster: three',
-          values: { 'h1: 127.0.0.1, h2: 127.0.0.1, h3: 127.0.0.1': 'h1: db1, h2: db2, h3: db3' },
-          into: 'cat >three.yaml',
-          after: 'pgorbit up three.yaml',
+          into: 'cat >shown.yaml',
+          after: 'pgorbit up --dry-run shown.yaml',
         },
+        { at: 'pgorbit status', into: 'at_rest' },
         { at: 'remove', after: 'healthy' },
+      ],
+    },
+    {
+      page: 'docs/guide/last-machine.md',
+      given: SPREAD,
+      notes: [
+        { at: 'promote n3', skip: 'The runbooks and test/worst-day.pg.test.ts run it.' },
         {
           at: 'promote n2',
           on: ['db2'],
