@@ -32,8 +32,8 @@ const BACKUP: Table = {
 const UPGRADE: Table = {
   by: { group: 'group', GB: 'gb' },
   cells: {
-    forecast: of('forecast'),
-    pause: of('pause'),
+    'forecast pause': of('forecast'),
+    'measured pause': of('pause'),
     'bare commands': of('bare'),
     ratio: over(of('pause'), of('bare')),
   },
@@ -53,10 +53,10 @@ function besideStack(column: string, ratio: (ours: Cell, peer: Cell) => Cell): T
   const peer = of(column, { way: 'Patroni' });
   return {
     "Patroni's stack": peer,
-    'router, same host': ratio(of(column, { way: 'pgorbit, same host' }), peer),
-    'router, other host': ratio(of(column, { way: 'pgorbit, other host' }), peer),
-    '`pgbouncer`, same host': ratio(of(column, { way: 'pgbouncer, same host' }), peer),
-    '`pgbouncer`, other host': ratio(of(column, { way: 'pgbouncer, other host' }), peer),
+    'ratio: router, same host': ratio(of(column, { way: 'pgorbit, same host' }), peer),
+    'ratio: router, other host': ratio(of(column, { way: 'pgorbit, other host' }), peer),
+    'ratio: PgBouncer, same host': ratio(of(column, { way: 'pgbouncer, same host' }), peer),
+    'ratio: PgBouncer, other host': ratio(of(column, { way: 'pgbouncer, other host' }), peer),
   };
 }
 
