@@ -1,7 +1,7 @@
 import { relative } from 'node:path';
 import { defineConfig } from 'vitest/config';
-import { BaseSequencer, type TestSpecification } from 'vitest/node';
-import { ALONE, QUICK, serverFiles, WITH_SERVERS } from './test/runs/files.ts';
+import { BaseSequencer, type Reporter, type TestSpecification } from 'vitest/node';
+import { ALONE, QUICK, serverFiles, TOURS, WITH_SERVERS } from './test/runs/files.ts';
 import { recording, resultsFile } from './test/runs/results.ts';
 import { chooseSeed } from './test/runs/seed.ts';
 import { SKIPPED } from './test/runs/skipped.ts';
@@ -12,7 +12,8 @@ chooseSeed(env);
 // A file that is named runs whole, also if it is long.
 if (argv.slice(2).some((arg) => /\/|\.test\b/.test(arg) && !arg.startsWith('-')))
   env['PGORBIT_TESTS'] ||= 'long';
-const withServers = env['PGORBIT_TESTS'] ? serverFiles() : QUICK;
+const level = env['PGORBIT_TESTS'];
+const withServers = level === 'tours' ? TOURS : level ? serverFiles() : QUICK;
 
 /** These replace modules, which needs a process of their own. */
 const MOCKED = 'src/**/*.mocked.test.ts';
@@ -21,12 +22,22 @@ const MOCKED = 'src/**/*.mocked.test.ts';
 class SlowFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const rank = ({ moduleId, project }: TestSpecification): number => {
-      const at = QUICK.indexOf(relative(project.config.root, moduleId));
-      return at === -1 ? QUICK.length / 2 : at;
+      const at = [...QUICK, ...TOURS].indexOf(relative(project.config.root, moduleId));
+      return at === -1 ? TOURS.length / 2 : at;
     };
     return (await super.sort(files)).sort((a, b) => rank(a) - rank(b));
   }
 }
+
+const LONGER_COMMANDS: Reporter = {
+  onTestRunEnd() {
+    if (level || env['npm_lifecycle_event'] !== 'test') return;
+    console.log(`These test more, and take longer:
+  npm run test:tours     every command and feature, once, on real clusters
+  npm run test:long      the other tests with real servers
+  npm run test:release   everything that a release needs`);
+  },
+};
 
 const second = { ...WITH_SERVERS, sequence: { groupOrder: 1 } };
 
@@ -37,7 +48,7 @@ const second = { ...WITH_SERVERS, sequence: { groupOrder: 1 } };
  */
 export default defineConfig({
   test: {
-    reporters: ['default', SKIPPED, recording(resultsFile('quick'), () => true)],
+    reporters: ['default', SKIPPED, recording(resultsFile('quick'), () => true), LONGER_COMMANDS],
     globalSetup: 'test/support/global-setup.ts',
     sequence: { sequencer: SlowFirst },
     projects: [

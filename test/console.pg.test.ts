@@ -31,7 +31,7 @@ let second: Page;
 const says = (head: RegExp): Promise<void> => page.locator('h1', { hasText: head }).waitFor();
 const openRow = (of: Page): Locator => of.locator('.acts .act[open]');
 
-/** axe-core takes seconds, so `npm test` runs it only on the overview and a dialog. */
+/** axe-core takes seconds, so `test:tours` runs it only on the overview and a dialog. */
 async function expectAccessible(of: Page, always = false): Promise<void> {
   if (always || WITH_LONG) await expect.poll(() => accessibilityFaults(of)).toEqual([]);
 }

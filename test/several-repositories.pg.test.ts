@@ -10,6 +10,7 @@ import { parseLsn } from '../src/system/lsn.ts';
 import { askMember } from './support/ask.ts';
 import { askCluster } from './support/ask-cluster.ts';
 import { TestCluster } from './support/cluster.ts';
+import { signal } from './support/host.ts';
 import { loseAll } from './support/lose-all.ts';
 import { NEW_BIN, OLD_BIN, UPGRADE } from './support/major-upgrade.ts';
 import { lose } from './support/majority-lost.ts';
@@ -116,6 +117,26 @@ test('a repository that outlasts its slot costs the other no WAL, and its gap is
     .toBe('pgorbit__archive_1');
   await ask('insert into t values (3)');
   await restorable(b);
+}, 400_000);
+
+test('a repository that is behind is passed over, and a delta restore from it loses no commit', async () => {
+  await cluster.up(manifestOf([a, b]));
+  await ask('create table t (n int)');
+  await restorable(a, b);
+  // This archiver reports no error, so the restore finds out only after it has stopped the primary.
+  const archiver = [(await stateOf(a))!.archive.pid!];
+  signal(archiver, 'SIGSTOP');
+  await ask('insert into t values (1)');
+  const time = (await ask('select clock_timestamp()::text'))!;
+  await ask('insert into t values (2)');
+  await restorable(b);
+  expect(await restored('then', '--at', time)).toEqual([b, '1']);
+
+  const delta = await cluster.cli('restore', '--in-place', '--delta', '--yes', '--repo', a);
+  signal(archiver, 'SIGCONT');
+  expect(delta.stderr).toContain('lacks the last WAL');
+  await cluster.waitHealthy();
+  expect(await ask('select count(*) from t')).toBe('2');
 }, 400_000);
 
 test('`restore --take-over` takes the last commits from the second repository, and continues both', async () => {

@@ -1,10 +1,13 @@
-/** Which test files belong to `npm test`, and which to `npm run test:long`. */
+/** Which test files belong to `npm test`, to `npm run test:tours`, and to `npm run test:long`. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ROOT } from '../support/built.ts';
 
-/** The files with real servers that `npm test` runs, the slowest first. */
-export const QUICK = [
+/** The files with real servers that `npm test` runs. */
+export const QUICK = ['test/deployments.pg.test.ts', 'test/manual/readme.pg.test.ts'];
+
+/** The files of `npm run test:tours`, the slowest first: the tours, and a test of each other feature. */
+export const TOURS = [
   'src/engine/declared/plan',
   'test/tours/adopt-upgrade',
   'test/tours/quorum',
@@ -20,7 +23,6 @@ export const QUICK = [
   'test/wal-disk',
   'test/zones',
   'test/without-pgorbit',
-  'test/manual/readme',
   'test/hostile-account',
   'test/container',
   'test/giving-up-root',
@@ -95,9 +97,9 @@ export const serverFiles = (): string[] =>
 const hasLongTests = (file: string): boolean =>
   /\b(longTest|WITH_LONG|LONG_NOTE)\b/.test(readFileSync(join(ROOT, file), 'utf8'));
 
-/** A new file is long until it is added to QUICK, so that every file runs somewhere. */
+/** A new file is long until it is added to TOURS, so that every file runs somewhere. */
 export const longFiles = (): string[] =>
-  serverFiles().filter((file) => !QUICK.includes(file) || hasLongTests(file));
+  serverFiles().filter((file) => ![...QUICK, ...TOURS].includes(file) || hasLongTests(file));
 
 /**
  * Three clusters keep two cores busy. The limits only end what hangs, so they have to hold on the

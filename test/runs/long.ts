@@ -1,4 +1,4 @@
-/** `npm run test:long`: the tests with real servers that `npm test` leaves out. */
+/** `npm run test:long`: the tests with real servers that `npm test` and `test:tours` leave out. */
 import { join, relative } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
 import { defineConfig } from 'vitest/config';
@@ -181,7 +181,7 @@ async function main(names: string[], options: Options, command: Command): Promis
 }
 
 await new Command('npm run test:long --')
-  .description('Runs the tests with real servers that `npm test` leaves out.')
+  .description('Runs the tests with real servers that `npm test` and `test:tours` leave out.')
   .argument('[names...]', 'only the files with one of these words in their paths')
   .option('--minutes <n>', 'start no file after this time', atLeast(0, /^\d+(\.\d+)?$/))
   .option('--continue', 'leave out the files that have passed since the last fresh start')

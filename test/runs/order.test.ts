@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { readersOf } from './change.ts';
-import { longFiles, QUICK, serverFiles } from './files.ts';
+import { longFiles, QUICK, serverFiles, TOURS } from './files.ts';
 import { inOrder, rotated, stagesOf } from './order.ts';
 
 const FILES = [
@@ -13,7 +13,7 @@ const after = (files: string[], history: string[][] = []) =>
   inOrder(FILES, { commits: 7, files, history });
 
 test('every file with real servers belongs to a run', () => {
-  expect([...new Set([...QUICK, ...longFiles()])].sort()).toEqual(serverFiles());
+  expect([...new Set([...QUICK, ...TOURS, ...longFiles()])].sort()).toEqual(serverFiles());
 });
 
 test('changed tests come first, the latest change first, and every file comes once', () => {

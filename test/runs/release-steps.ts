@@ -41,6 +41,7 @@ export const releaseSteps = (): Step[] => [
   { name: 'check', command: npm('check') },
   { name: 'lint', command: npm('lint') },
   { name: 'test', command: withS3(npm('test')) },
+  { name: 'tours', command: withS3(npm('test:tours')) },
   long('long', []),
   { name: 'install', command: npm('test:install') },
   { name: 'simulator', command: npm('sim', '--seeds', '3000') },
@@ -65,7 +66,7 @@ export const releaseSteps = (): Step[] => [
     command: ['test/debian/with-pgbouncer.sh', 'npx', 'vitest', 'run', 'test/pgbouncer'],
     whyNot: async () => missingProgram('mmdebstrap') ?? whyNoLab(),
   },
-  // With Citus installed, the steps `test` and `long` also run the tests of sharding on it.
+  // With Citus installed, the steps `tours` and `long` also run the tests of sharding on it.
   {
     name: 'citus-chaos',
     command: npm('chaos:sharded', '--citus'),

@@ -12,7 +12,7 @@ test('skipped tests are counted by their reasons, however those are given', () =
     ]),
   ).toBe(
     'Tests skipped for lack of a tool: 2 (needs root), 1 (mkfs (btrfs) is missing), 1 (age is not installed), ' +
-      '1 (no reason is given for "a forgotten test"). CONTRIBUTING.md lists the tools.',
+      '1 (no reason is given for "a forgotten test"). docs/testing.md lists the tools.',
   );
 });
 

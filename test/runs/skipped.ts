@@ -13,7 +13,7 @@ export function skippedLine(tests: readonly { name: string; note?: string | unde
   }
   if (counts.size === 0) return 'No test was skipped for lack of a tool.';
   const parts = [...counts].map(([reason, count]) => `${count} (${reason})`);
-  return `Tests skipped for lack of a tool: ${parts.join(', ')}. CONTRIBUTING.md lists the tools.`;
+  return `Tests skipped for lack of a tool: ${parts.join(', ')}. docs/testing.md lists the tools.`;
 }
 
 export const SKIPPED: Reporter = {

@@ -74,7 +74,7 @@ async function main([program, ...args]: string[]): Promise<number> {
   const stop = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => stop.abort());
   const ended = once(weed, 'exit').catch((error: Error) => {
-    console.error(`${error.message}: install SeaweedFS as CONTRIBUTING.md describes`);
+    console.error(`${error.message}: install SeaweedFS as docs/testing.md describes`);
   });
   try {
     for (const end = performance.now() + READY_WITHIN_MS; ; await sleep(200)) {

@@ -1,0 +1,64 @@
+/** The five deployments of the README, each from its example, and through a failover under a writer. */
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { whyNoNetworkVolumes } from '../src/volume/testing/network.ts';
+import { askMember } from './support/ask.ts';
+import { ROOT } from './support/built.ts';
+import { TestCluster } from './support/cluster.ts';
+import { targetsOf } from './support/connect.ts';
+import { Writer } from './support/writer.ts';
+
+const WAIT = { timeout: 150_000, interval: 200 };
+
+const readme = await readFile(join(ROOT, 'README.md'), 'utf8');
+const examples = [...readme.matchAll(/^\|.*?\| \[(examples\/.+?)\]/gm)].map((found) => found[1]!);
+const noNetworkVolumes = await whyNoNetworkVolumes();
+
+test('the README has five', () => expect(examples).toHaveLength(5));
+
+for (const example of examples) {
+  const whyNot = example.includes('network') ? noNetworkVolumes : null;
+  const title = `${example} loses its primary's host, and no acknowledged commit`;
+
+  test.skipIf(whyNot !== null)(`${title}${whyNot ? ` (skipped: ${whyNot})` : ''}`, async () => {
+    const cluster = await TestCluster.open();
+    onTestFinished(() => cluster.destroy());
+    const manifest = await readFile(join(ROOT, example), 'utf8');
+    // Other programs may have the example's ports.
+    const { groups } = await cluster.up(
+      manifest.replace('./shop-volume', cluster.volume).replaceAll(/, port: \d+/g, ''),
+    );
+    const targets = targetsOf(await cluster.uri());
+    const writer = await Writer.start({ targets: () => targets, pauseMs: 50, connectMs: 30_000 });
+    onTestFinished(() => writer.stop());
+    await writer.acknowledgedAfter(0, WAIT.timeout);
+
+    const { name, host } = await cluster.primary();
+    const hit = groups.filter(({ members, primary }) =>
+      members.some((member) => member.name === primary && member.host === host),
+    );
+    await cluster.killWithAgent(name);
+    await expect
+      .poll(async () => {
+        const { groups: now } = await cluster.call('GET /v1/status', {});
+        return hit.filter(({ name: group, primary }) =>
+          [null, primary].includes(now.find((one) => one.name === group)!.primary),
+        );
+      }, WAIT)
+      .toEqual([]);
+    await cluster.must('agent', '--background');
+    await cluster.waitHealthy({ timeoutMs: WAIT.timeout });
+
+    const { count } = writer.acknowledgements;
+    await expect.poll(() => writer.acknowledgements.count, WAIT).toBeGreaterThan(count);
+    await writer.stop();
+    const { missing, acknowledged, inDoubt } = await vi.waitFor(() => writer.verify(), WAIT);
+    expect(missing, 'acknowledged commits that are missing').toEqual([]);
+    if (groups.length > 1) return;
+    for (const member of (await cluster.group()).members.filter(({ role }) => role !== 'logger'))
+      await expect
+        .poll(() => askMember(cluster, 'select count(*) from writer_log', member.name), WAIT)
+        .toBe(String(acknowledged + inDoubt));
+  });
+}
