@@ -1,8 +1,8 @@
 /**
- * An image that is attached to a host: the NBD client of src/volume/network/client-script.ts, and the
+ * An image that is attached to a host: the NBD client of src/volume/network/attachment.ts, and the
  * file system on it. It outlives the agent, and never reconnects.
  */
-import { SILENT_S } from '../../src/volume/network/client-script.ts';
+import { SILENT_S } from '../../src/volume/network/attachment.ts';
 import { SimProcess } from '../kernel/process.ts';
 import type { Folder } from '../world/disks.ts';
 import type { Exporter, StorageMachine } from '../world/images.ts';

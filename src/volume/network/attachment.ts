@@ -3,7 +3,7 @@
  * memory, and disappears with a reboot as the mount does:
  *
  *     mount/                 the image's file system
- *     etc/, patience         for the client (client-script.ts): the TLS key, and a limit in seconds
+ *     etc/, patience         for the client (client.sh): the TLS key, and a limit in seconds
  *     pid, device, silent, why    from the client
  */
 import { isIPv6 } from 'node:net';
@@ -37,8 +37,8 @@ import {
 } from '../../system/proc.ts';
 import { launch } from '../../system/watched-process.ts';
 import { run, searchPath, which } from '../command.ts';
+import { shellProgram } from '../../system/shell-program.ts';
 import { mustRun } from '../loop.ts';
-import { CLIENT_SCRIPT, SILENT_S } from './client-script.ts';
 import { writeKey } from './exporter.ts';
 import { requireMeansTo } from './needs.ts';
 import { checkImageContent } from './image-content.ts';
@@ -48,6 +48,8 @@ import { listMounts } from '../../system/mounts.ts';
 const TOP = '/run/pgorbit/images';
 const CLIENT_NAME = 'pgorbit-attach';
 const CONNECT_MS = 5_000;
+/** After this many seconds without an answer, client.sh creates the file `silent`. */
+export const SILENT_S = 3;
 /**
  * Clones have the UUID of their source. Freed blocks are discarded, which returns them to the
  * volume. Another machine has written the files, so they get no privileges here.
@@ -187,7 +189,7 @@ async function connect(options: AttachOptions): Promise<string> {
         '--propagation=slave',
         'sh',
         '-c',
-        CLIENT_SCRIPT,
+        shellProgram('volume/network/client.sh'),
         CLIENT_NAME,
         folder,
         `nbds://${isIPv6(from.address) ? `[${from.address}]` : from.address}:${from.port}`,
