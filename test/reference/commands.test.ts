@@ -57,7 +57,7 @@ const IGNORED = ['PGORBIT_TRANSPORT'];
 it('has every environment variable of pgorbit, and no other', () => {
   const variablesIn = (text: string): string[] => text.match(/\bPGORBIT_[A-Z\d_]*[A-Z\d]\b/g) ?? [];
   const sources = readdirSync(join(ROOT, 'src'), { recursive: true, encoding: 'utf8' })
-    .filter((file) => file.endsWith('.ts') && !/\.test\.ts$|(^|\/)testing\//.test(file))
+    .filter((file) => /\.(ts|sh)$/.test(file) && !/\.test\.ts$|(^|\/)testing\//.test(file))
     .map((file) => textOf(join('src', file)));
   const constants = new Set(sources.flatMap((text) => text.match(/(?<=const )PGORBIT_\w+/g) ?? []));
   const ofS3 = DOCUMENT.keyof().options.map(
