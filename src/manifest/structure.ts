@@ -30,13 +30,24 @@ export function checkStructure(raw: unknown): Problem[] {
   );
 }
 
+/** An enum reports a value of another type as one more unknown word. */
+const rejectsType = ({ code, path }: Issue, value: unknown): boolean =>
+  path.length === 0 &&
+  (code === 'invalid_type' || (code === 'invalid_value' && typeof value !== 'string'));
+
+function nameOf(path: readonly (string | number)[]): string {
+  const last = path.at(-1);
+  if (typeof last === 'number') return `entry ${last + 1} of ${nameOf(path.slice(0, -1))}`;
+  return last === undefined ? 'the manifest' : `\`${last}\``;
+}
+
 function problemsOf(issue: Issue, base: (string | number)[], raw: unknown): Problem[] {
   const path = [
     ...base,
     ...issue.path.map((step) => (typeof step === 'symbol' ? String(step) : step)),
   ];
   const value = valueAt(raw, path);
-  const name = path.length === 0 ? 'the manifest' : `\`${path.at(-1)}\``;
+  const name = nameOf(path);
   const mismatch = (expected: string): Problem[] => {
     const wrong =
       value === undefined
@@ -48,9 +59,7 @@ function problemsOf(issue: Issue, base: (string | number)[], raw: unknown): Prob
   };
   switch (issue.code) {
     case 'invalid_union': {
-      const meant = issue.errors.find((branch) =>
-        branch.every((i) => !(i.code === 'invalid_type' && i.path.length === 0)),
-      );
+      const meant = issue.errors.find((branch) => !branch.some((i) => rejectsType(i, value)));
       return (
         meant?.slice(0, MOST_ERRORS).flatMap((i) => problemsOf(i, path, raw)) ??
         mismatch(issue.message)
