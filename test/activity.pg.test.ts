@@ -4,6 +4,7 @@ import { quoteIdent } from '../src/engine/quote.ts';
 import type { TopDocument, TopSession } from '../src/model/top.ts';
 import {
   accessibilityFaults,
+  DESK,
   openView,
   PHONE,
   setLook,
@@ -106,6 +107,10 @@ describe('a group with a router', () => {
     const row = page.getByRole('row').filter({ hasText: 'blocks 5 sessions' });
     await row.getByText(addressOf(holder)).waitFor();
     await row.getByText('<img src=x>').waitFor();
+    await page.setViewportSize(PHONE);
+    const box = await row.getByRole('button', { name: 'End session' }).boundingBox();
+    expect(box!.x + box!.width).toBeLessThan(PHONE.width);
+    await page.setViewportSize(DESK);
     const end = row.getByRole('button', { name: 'End session', disabled: false });
     await end.waitFor();
     expect(await accessibilityFaults(page)).toEqual([]);

@@ -186,6 +186,7 @@ export interface Column<Row> {
 }
 
 interface TableProps<Row> {
+  class?: string;
   /** For screen readers. */
   label: string;
   columns: readonly Column<Row>[];
@@ -194,12 +195,18 @@ interface TableProps<Row> {
 }
 
 /** A table that scrolls sideways by itself if it is too wide. */
-export function Table<Row>({ label, columns, rows, keyOf }: TableProps<Row>): JSX.Element {
+export function Table<Row>({
+  label,
+  columns,
+  rows,
+  keyOf,
+  class: name,
+}: TableProps<Row>): JSX.Element {
   const classOf = ({ figure, wide }: Column<Row>): string =>
     `${figure ? 'figure' : ''} ${wide ? 'wide-only' : ''}`;
   return (
     <div class="scroll" role="group" aria-label={label} tabIndex={0}>
-      <table>
+      <table class={name}>
         <thead>
           <tr>
             {columns.map((column) => (

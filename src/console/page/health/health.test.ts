@@ -83,19 +83,19 @@ const CASES: Record<string, [Live, string, string, string, string?]> = {
   healthy: [
     demoLive(),
     'ok',
-    'Healthy: n1 takes the writes, n2 and n3 follow within 6 ms',
+    'Healthy: n1 takes the writes; n2 and n3 follow within 6 ms',
     '正常：n1 负责写入，n2 和 n3 的延迟不超过 6 ms',
   ],
   'a lag is not known': [
     demoLive([ill('healthy', { 3: { lagMs: null } })]),
     'ok',
-    'Healthy: n1 takes the writes, n2 and n3 follow',
+    'Healthy: n1 takes the writes; n2 and n3 follow',
     '正常：n1 负责写入，n2 和 n3 正在跟随',
   ],
   'one idle replica': [
     demoLive([demoGroup({ members: [demoMember(1), demoMember(2, { lagMs: 0 })] })]),
     'ok',
-    'Healthy: n1 takes the writes, n2 is up to date',
+    'Healthy: n1 takes the writes; n2 is up to date',
     '正常：n1 负责写入，n2 没有延迟',
   ],
   'several groups': [

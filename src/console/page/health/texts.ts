@@ -16,9 +16,9 @@ export const t = texts({
     healthyGroups: (groups: number) => `Healthy: all ${groups} groups take writes`,
     members: (members: number) => `${members} members`,
     follow: (head: string, names: string, many: boolean, lag: string | null) =>
-      `${head}, ${names} follow${s(many)}${lag === null ? '' : ` within ${lag}`}`,
+      `${head}; ${names} follow${s(many)}${lag === null ? '' : ` within ${lag}`}`,
     upToDate: (head: string, names: string, many: boolean) =>
-      `${head}, ${names} ${many ? 'are' : 'is'} up to date`,
+      `${head}; ${names} ${many ? 'are' : 'is'} up to date`,
     alone: 'It has no replica, so nobody could take over.',
     standbyText: 'It takes no writes, and takes over only when you say so.',
 

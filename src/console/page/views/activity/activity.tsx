@@ -1,7 +1,12 @@
 /** What is the database doing? It covers all groups, since a session may use several. */
 import type { JSX } from 'preact';
 import { useRef, useState } from 'preact/hooks';
-import { STATEMENT_ORDERS, WRAPAROUND_AGE, type StatementOrder } from '../../../../model/top.ts';
+import {
+  LONG_WAIT_MS,
+  STATEMENT_ORDERS,
+  WRAPAROUND_AGE,
+  type StatementOrder,
+} from '../../../../model/top.ts';
 import type { ErrorReport } from '../../../../system/errors.ts';
 import { printable } from '../../../../system/printable.ts';
 import type { ActivityAnswer } from '../../../api/activity.ts';
@@ -30,11 +35,13 @@ const EVERY_MS = 2_000;
 
 export const activity: View = { title: () => t().title, Page };
 
-function headOf({ counts, problems }: ActivityAnswer): { level: Level; head: string } {
-  if (counts.waiting > 0) return { level: 'warn', head: t().waiting(counts.waiting) };
+function headOf({ counts, locks, problems }: ActivityAnswer): { level: Level; head: string } {
+  // Short waits are part of any load.
+  if (counts.waiting > 0 && locks.some(({ lock }) => (lock?.waitedMs ?? 0) >= LONG_WAIT_MS))
+    return { level: 'warn', head: t().waiting(counts.waiting) };
   return problems.length > 0
     ? { level: 'unknown', head: t().partly(counts.sessions) }
-    : { level: 'ok', head: t().calm(counts.sessions) };
+    : { level: 'ok', head: (counts.waiting > 0 ? t().brief : t().calm)(counts.sessions) };
 }
 
 const some = (shown: number, all: number): string => (shown < all ? t().some(shown, all) : '');
@@ -158,6 +165,7 @@ function Statements({ top }: { top: ActivityAnswer }): JSX.Element {
   const { total, mean, calls, rows } = t().orders;
   return (
     <Table
+      class="activity-statements"
       label={t().statements}
       rows={top.statements}
       keyOf={(one) => JSON.stringify([one.group, one.member, one.user, one.database, one.queryId])}

@@ -143,5 +143,13 @@ export function Sessions({ label, rows, send }: SessionsProps): JSX.Element {
         cell: (row) => <Buttons row={row} at={rows.indexOf(row)} send={send} />,
       },
     );
-  return <Table label={label} columns={columns} rows={rows} keyOf={({ id }) => id} />;
+  return (
+    <Table
+      class="activity-sessions"
+      label={label}
+      columns={columns}
+      rows={rows}
+      keyOf={({ id }) => id}
+    />
+  );
 }

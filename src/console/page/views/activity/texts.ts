@@ -8,6 +8,7 @@ export const t = texts({
     asking: 'Asking the servers…',
     unknown: 'The sessions are not known',
     calm: (n: number) => `${sessions(n)}, and nobody waits for a lock`,
+    brief: (n: number) => `${sessions(n)}, and nobody has waited long for a lock`,
     partly: (n: number) => `${sessions(n)}, and some may be missing`,
     waiting: (n: number) => `${sessions(n)} ${n === 1 ? 'waits' : 'wait'} for a lock`,
     counts: (active: number, idle: number, long: number, queued: number) =>
@@ -20,8 +21,8 @@ export const t = texts({
     preparedAs: (name: string) => `the prepared transaction ${name}`,
     showHolder: 'Show the holder',
     missing: (subject: string, why: string) => `Shown without ${subject}: ${why}`,
-    pause: 'Pause',
-    resume: 'Continue',
+    pause: 'Stop refreshing',
+    resume: 'Resume refreshing',
     locks: 'Who blocks whom',
     endNote: 'Ending a session rolls its transaction back.',
     sessions: 'Sessions',
@@ -71,6 +72,7 @@ export const t = texts({
     asking: '正在询问服务器…',
     unknown: '会话情况未知',
     calm: (n) => `共 ${n} 个会话，没有锁等待`,
+    brief: (n) => `共 ${n} 个会话，只有短暂的锁等待`,
     partly: (n) => `已知 ${n} 个会话，可能不完整`,
     waiting: (n) => `${n} 个会话在等待锁`,
     counts: (active, idle, long, queued) =>

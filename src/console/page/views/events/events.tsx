@@ -2,7 +2,7 @@
 import type { JSX } from 'preact';
 import type { Live } from '../../../../model/live.ts';
 import { Aged } from '../../common/aged.tsx';
-import { English, Empty, Section, Sentence } from '../../common/parts.tsx';
+import { Empty, Section, Sentence } from '../../common/parts.tsx';
 import { clock, day, duration, moment } from '../../format.ts';
 import { command } from '../../health/group.ts';
 import { groupLink, link } from '../../route.ts';
@@ -11,7 +11,15 @@ import type { OfGroup, View, ViewProps } from '../view.ts';
 import { EventTable, EveryEvent } from './list.tsx';
 import { changeUnderWay, PhaseBars, RunningPhases } from './phases.tsx';
 import { notableOf, type Story } from './stories.ts';
-import { chiefOf, MissingEvents, notesOf, stories, StoryMark, StoryTitle } from './story.tsx';
+import {
+  chiefOf,
+  MissingEvents,
+  notesOf,
+  OriginalMessage,
+  stories,
+  StoryMark,
+  StoryTitle,
+} from './story.tsx';
 import { t } from './texts.ts';
 
 const DAY_MS = 86_400_000;
@@ -126,7 +134,7 @@ function StoryPage({ story, live }: OfStory): JSX.Element {
       {change === null ? (
         <Sentence
           head={<StoryTitle story={story} />}
-          text={<English text={chiefOf(story).message} />}
+          text={<OriginalMessage text={chiefOf(story).message} />}
         >
           <div class="small quiet">{[moment(story.time), ...notesOf(story)].join(t().comma)}</div>
         </Sentence>

@@ -9,7 +9,15 @@ import { clock, day, zone } from '../../format.ts';
 import { link } from '../../route.ts';
 import { language } from '../../texts.ts';
 import { matches, type Filter, type Story } from './stories.ts';
-import { LevelMark, notesOf, stories, StoryMark, StoryTitle, titleOf } from './story.tsx';
+import {
+  LevelMark,
+  notesOf,
+  OriginalMessage,
+  stories,
+  StoryMark,
+  StoryTitle,
+  titleOf,
+} from './story.tsx';
 import { t } from './texts.ts';
 
 const PAGE = 60;
@@ -29,8 +37,8 @@ function Row({ event }: { event: OrbitEvent }): JSX.Element {
         {isChinese ? titleOf(event) : <Prose text={message} />}
         {count !== undefined && count > 1 && <span class="quiet"> ({t().times(count)})</span>}
         {isChinese && (
-          <div class="small quiet" lang="en">
-            <Prose text={message} />
+          <div class="small quiet">
+            <OriginalMessage text={message} />
           </div>
         )}
       </td>

@@ -3,7 +3,7 @@ import { computed } from '@preact/signals';
 import type { JSX } from 'preact';
 import type { OrbitEvent } from '../../../../system/event.ts';
 import { StateMark } from '../../common/marks.tsx';
-import { Prose, Section } from '../../common/parts.tsx';
+import { English, Prose, Section } from '../../common/parts.tsx';
 import { clock, day, duration, list, zone } from '../../format.ts';
 import { link } from '../../route.ts';
 import { events, live, now, withoutEvents } from '../../state.ts';
@@ -105,6 +105,14 @@ export function LatestEvents(): JSX.Element {
   );
 }
 
+/** Agents write their messages only in English. In another language, a label says so. */
+export const OriginalMessage = ({ text }: { text: string }): JSX.Element => (
+  <>
+    {t().original}
+    <English text={text} />
+  </>
+);
+
 export function StoryList({ listed }: { listed: readonly Story[] }): JSX.Element {
   return (
     <ul class="latest-stories">
@@ -121,8 +129,8 @@ export function StoryList({ listed }: { listed: readonly Story[] }): JSX.Element
               </b>{' '}
               <span class="quiet">{notesOf(story).join(t().comma)}</span>
               {story.change === null && (
-                <span class="small quiet message" lang="en">
-                  <Prose
+                <span class="small quiet message">
+                  <OriginalMessage
                     text={(story.events.find((one) => one.changes) ?? chiefOf(story)).message}
                   />
                 </span>

@@ -7,6 +7,7 @@ const plural = (count: number, word: string): string => `${count} ${word}${count
 
 export const t = texts({
   en: {
+    original: '',
     title: 'Events',
     happened: 'What happened',
     all: 'All events',
@@ -127,6 +128,7 @@ export const t = texts({
     comma: ', ',
   },
   zh: {
+    original: '英文原文：',
     title: '事件',
     happened: '最近发生',
     all: '全部事件',
