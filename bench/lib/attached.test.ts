@@ -22,7 +22,7 @@ test('the latest attach of the member counts', () => {
     ),
     event(
       'n3',
-      'n3 attached in 1.90 s: checkpoint 0.30 s, clone 0.09 s, start and catch-up 1.51 s',
+      'n3 attached in 1.90 s: checkpoint 0.30 s, base backup 0.09 s, start and catch-up 1.51 s',
     ),
     event(
       'n4',

@@ -19,7 +19,7 @@ export function attachTimes(events: readonly OrbitEvent[], member: string): Atta
     events.findLast((one) => one.kind === 'attached' && one.member === member) ??
     events.findLast((one) => one.kind === 'attached' && one.message.startsWith(`${member} `));
   const found =
-    /attached in ([\d.]+) s: checkpoint ([\d.]+) s, clone ([\d.]+) s, start and catch-up ([\d.]+) s/.exec(
+    /attached in ([\d.]+) s: checkpoint ([\d.]+) s, [a-z ]+ ([\d.]+) s, start and catch-up ([\d.]+) s/.exec(
       event?.message ?? '',
     );
   if (found === null)

@@ -348,13 +348,13 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     this.arrived();
     this.#reach.stop();
     if (this.#attached !== null) {
-      const { checkpoint, clone, at } = this.#attached;
+      const { checkpoint, copy, method, at } = this.#attached;
       this.#attached = null;
       const started = this.clock.now() - at;
       member.tell({
         level: 'info',
         kind: 'attached',
-        message: `${member.place.member} attached in ${seconds(checkpoint + clone + started)}: checkpoint ${seconds(checkpoint)}, clone ${seconds(clone)}, start and catch-up ${seconds(started)}`,
+        message: `${member.place.member} attached in ${seconds(checkpoint + copy + started)}: checkpoint ${seconds(checkpoint)}, ${method} ${seconds(copy)}, start and catch-up ${seconds(started)}`,
       });
     }
     return restAsFollower(goal, member.observation.heardMs);

@@ -65,7 +65,11 @@ export async function attachByCopy(
   await member.storage.releaseLeftWal();
   await member.configurator.becomeStandby();
   await member.folder.writeMarker(order.incarnation, order.term);
-  return { checkpoint: durations.checkpoint, clone: durations.copy + durations.sync };
+  return {
+    checkpoint: durations.checkpoint,
+    copy: durations.copy + durations.sync,
+    method: 'base backup',
+  };
 }
 
 /** Throws the error. If the disk is full, its hint names the old data that take the space. */

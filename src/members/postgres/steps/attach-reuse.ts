@@ -71,7 +71,7 @@ export async function attachByReuse(
       kind: 'files-reused',
       message: `${place.member} has the upgraded data after ${(ms / 1000).toFixed(2)} s: it reused ${reused.files} of its files (${megabytes(reused.bytes)}), and read ${fetched.files} from ${primary.member} (${megabytes(fetched.bytes)})`,
     });
-    return { checkpoint: 0, clone: ms };
+    return { checkpoint: 0, copy: ms, method: 'reuse of files' };
   } catch (error) {
     if (signal.aborted) throw error;
     const { message } = toReport(error);

@@ -22,10 +22,11 @@ export interface AttachOrder {
   rate: number | null;
 }
 
-/** The duration of each part, in ms. */
+/** The duration of each part in ms, and how the data were copied. */
 export interface AttachTimes {
   checkpoint: number;
-  clone: number;
+  copy: number;
+  method: 'clone' | 'base backup' | 'reuse of files';
 }
 
 /** @returns null if the source can't be cloned, so that the member needs a base backup */
@@ -80,7 +81,7 @@ export async function attach(
     }
     await makeStandby(member, label);
     await member.folder.writeMarker(order.incarnation, order.term);
-    return { checkpoint: member.now() - started - duration, clone: duration };
+    return { checkpoint: member.now() - started - duration, copy: duration, method: 'clone' };
   } finally {
     await server.close();
   }
