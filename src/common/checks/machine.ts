@@ -5,7 +5,7 @@
 import { postgresAccount, tryPostgresAccount } from '../../system/account.ts';
 import { findPort, isPortFree } from './ports.ts';
 import { readKey, requireUnexposed } from '../../backup/pack/key.ts';
-import { engineOfCluster } from '../../engine/builds/chosen.ts';
+import { engineOfCluster, reasonFor } from '../../engine/builds/chosen.ts';
 import { postgresOsUser, requireUserName } from '../../system/os-user.ts';
 import { PgorbitError, toReport, type ErrorReport, hasCode } from '../../system/errors.ts';
 import type { HostCheck } from '../../model/api.ts';
@@ -100,7 +100,11 @@ export async function checkMachine(input: CheckInput): Promise<HostCheck> {
         host: hosts[0],
       });
       found.major = engine.major;
-      found.notes.unshift(`engine: PostgreSQL ${engine.version} in ${engine.bin}`);
+      const isChosenNow = before === null && input.origin === undefined;
+      const reason = isChosenNow ? reasonFor(engine, after.engine) : null;
+      found.notes.unshift(
+        `engine: PostgreSQL ${engine.version} in ${engine.bin}${reason === null ? '' : ` (${reason})`}`,
+      );
       await refuseBadSettings(engine, after);
       await refuseUndeclarable(engine, hosts, before, after);
       await refuseLockouts(engine, hosts, before, after);

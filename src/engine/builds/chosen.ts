@@ -7,6 +7,7 @@ import { readdir } from '../../system/paths/fs.ts';
 import { decodeText } from '../../contract/format.ts';
 import { CHOSEN_BUILDS, type ChosenBuilds } from '../../contract/home.ts';
 import type { EngineSpec } from '../../model/spec.ts';
+import { NEWEST_BY_DEFAULT } from '../../model/versions.ts';
 import { exists, readText, writeDurably } from '../../system/durable.ts';
 import { errnoOf, isFull } from '../../system/errors.ts';
 import { agentDir, clusterDir, hostDir } from '../../system/home.ts';
@@ -49,6 +50,19 @@ export async function engineOfCluster(
     return findEngine(spec, home, chosen);
   }
   return findEngine(spec, home, members.includes(true) ? 'as-first-release' : undefined);
+}
+
+/** Why a new cluster gets `engine`; null if the manifest leaves no choice. */
+export function reasonFor(
+  { source }: Engine,
+  { bin, version, needsCitus }: EngineSpec,
+): string | null {
+  if (bin !== null || needsCitus) return null;
+  if (source === 'embedded')
+    return `included in pgorbit, because ${version === null ? 'none is installed' : `the manifest asks for ${version}, which is not installed`}`;
+  return version === null
+    ? `the newest installed one up to ${NEWEST_BY_DEFAULT}, because the manifest has no \`engine.version\``
+    : `the manifest asks for ${version}`;
 }
 
 /** Records that the host uses `engine`. One that the manifest names ends the earlier choice. */
