@@ -15,6 +15,8 @@ const POLL_MS = 200;
 const HELD_BACK_MS = 10_000;
 /** An error whose cause has just been removed is reported until the agent's next attempt. */
 const LASTING_MS = 20_000;
+/** The events that say the same as the result of their operation. */
+const NEW_PRIMARY: ReadonlySet<string> = new Set(['promoted', 'switchover-done', 'promote-done']);
 
 /**
  * Waits until every member of `spec` is healthy, all other members are gone, and the agents of this
@@ -58,7 +60,7 @@ export function unlessHeldBack(missingIn: MissingIn): MissingIn {
 /**
  * Polls the status until `missingIn` returns no unmet condition, and returns that status. Meanwhile
  * reports new events, and new errors of members.
- * @param told the errors that have been reported already, and the ids of operations whose failure
+ * @param told the errors that have been reported already, and the ids of operations whose result
  * the caller reports
  */
 export async function waitFor(
@@ -74,7 +76,7 @@ export async function waitFor(
   const isTold = ({ kind, operation }: OrbitEvent): boolean =>
     kind === 'manifest-changed' ||
     kind.startsWith('operation-') ||
-    (kind.endsWith('-failed') && told.has(operation ?? ''));
+    ((kind.endsWith('-failed') || NEW_PRIMARY.has(kind)) && told.has(operation ?? ''));
   // Skip all earlier events.
   await events.next();
   let waiting: string[] = ['no agent has answered yet'];
