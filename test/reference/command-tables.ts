@@ -125,7 +125,7 @@ function formerNames(commands: readonly Commander[]): string {
       }),
   ]);
   return markdown(
-    ['command', 'former name', 'name'],
+    ['command', 'also accepted', 'name'],
     rows.map((cells) => cells.map((cell) => `\`${cell}\``)),
   );
 }

@@ -6,6 +6,7 @@ import { shellWord } from '../../system/shell-word.ts';
 import type { NewMember } from '../../model/requests.ts';
 import { addDatabase, addMember, addNode } from '../../control/change/members.ts';
 import { addBackup } from '../../control/backup/add.ts';
+import { ROLE_WORDS } from '../../manifest/words.ts';
 import { asPort, asRate, parseCount } from '../quantities.ts';
 
 type Options = Omit<NewMember, 'role'> & { from?: string; willReindex?: boolean };
@@ -96,6 +97,11 @@ function node(parent: Command, what: 'datanode' | 'coordinator', summary: string
 function kind(parent: Command, role: NewMember['role'], summary: string): void {
   const command = parent
     .sub(role, summary)
+    .aliases(
+      Object.keys(ROLE_WORDS)
+        .filter((word) => word !== role && ROLE_WORDS[word] === role)
+        .sort(),
+    )
     .description(`Add ${summary}.`)
     .option('-n, --name <name>', 'its name (default: the next free n1, n2, …)')
     .option('--host <host>', 'the host that it runs on (default: the one with the fewest members)')

@@ -37,7 +37,7 @@ const GROUPS: Record<string, Record<string, [summary: string, load: Entry['load'
     remove: ['remove a member, a datanode or a coordinator', () => import('./remove.ts')],
     scale: ['change the number of replicas', () => import('./scale.ts')],
     set: ['list or change the settings of PostgreSQL', () => import('./set.ts')],
-    upgrade: ['move to the installed minor release of PostgreSQL', () => import('./upgrade.ts')],
+    upgrade: ['move to a newer minor or major version of PostgreSQL', () => import('./upgrade.ts')],
   },
   'Maintain:': {
     switchover: [
