@@ -36,6 +36,22 @@ test('the server runs with the derived settings, unless `settings` has others', 
   for (const { name, value } of [...derivedSettings, { name: 'work_mem', value: '7MB' }])
     expect(await askMember(cluster, `show ${name}`)).toBe(value);
   expect((await cluster.cli('set', 'memory=900TB')).stderr).toContain('lower it');
+
+  const file = join(cluster.folder, 'work', 'manifest.yaml');
+  const [text, { revision }] = [
+    readFileSync(file, 'utf8'),
+    await cluster.call('GET /v1/cluster', {}),
+  ];
+  const { stdout } = await cluster.cli('set', 'memory=256MB', '--dry-run');
+  expect(stdout).toContain('memory auto → 256MB (restart)');
+  expect(stdout).toMatch(/^shared_buffers +64MB +n1 +25% of memory: 256MB$/m);
+  expect(stdout).toContain('Would restart, one at a time: n1.');
+  const planned = await cluster.must('set', 'work_mem=9MB', 'app.token=hush', '--dry-run');
+  expect(planned).toMatchObject({ dryRun: true, members: [{ member: 'n1', needs: 'reload' }] });
+  expect(JSON.stringify(planned)).not.toContain('hush');
+  expect(await cluster.call('GET /v1/cluster', {})).toMatchObject({ revision });
+  expect(readFileSync(file, 'utf8')).toBe(text);
+
   await cluster.must('set', 'memory=256MB');
   expect(await askMember(cluster, 'show shared_buffers')).toBe('64MB');
   expect((await cluster.cli('set')).stdout).toMatch(

@@ -56,6 +56,7 @@ test('`up` needs the file, and `notify test` finds an error in an answer with st
     const { code, stdout, stderr } = await cluster.cli('up', file, ...options);
     expect(code).toBe(0);
     expect(stdout + stderr).not.toContain(TOKEN);
+    if (options.includes('--dry-run')) expect(stdout).toContain('notify.3.format');
   }
   receiver.answers.set('/bot', (response) => response.end('{"errcode":310000}'));
   const { code, stdout } = await cluster.cli('notify', 'test');

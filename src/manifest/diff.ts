@@ -455,6 +455,15 @@ const freeFields = (
   ...pgBouncerFields(g.pgbouncer),
 });
 
+/** The keys of a group that have been normalised to one value, with their values as in a manifest. */
+export const groupFields = (group: GroupSpec): Record<string, string> => ({
+  ...freeFields(group, true),
+  ...logFields(group.logs ?? LOGS),
+  'backup.to': group.backup?.to ?? 'none',
+  wal: group.wal ?? 'none',
+  memory: memoryText(group),
+});
+
 const repositoryFields = ({
   archive,
   backup,

@@ -28,6 +28,17 @@ export function shownRule(line: string): string {
   });
 }
 
+/** The value of a setting or of a manifest's key. The rules of `pg_hba` are separated by `; `. */
+export function shownField(name: string, value: string): string {
+  if (name === 'pg_hba')
+    return value
+      .split(/; (?=local |host\w* )/)
+      .map(shownRule)
+      .join('; ');
+  // Such keys only say where a secret is.
+  return withoutUrls(shownSetting(/_file\b/.test(name) ? '' : name, value));
+}
+
 /** Hides what follows the scheme of each web address, and keeps the length of the text. */
 export const withoutUrls = (text: string): string =>
   text.replaceAll(/(?<=https?:\/\/)[^\s'"`]+/gi, (rest) => '*'.repeat(rest.length));

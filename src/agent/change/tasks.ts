@@ -1,4 +1,5 @@
 /** The switchovers, reloads and restarts that a change needs. Pure. */
+import { restartsAll } from '../../decide/cluster/compare.ts';
 import { pendingRestarts } from '../../decide/cluster/health.ts';
 import { chooseGroup } from '../../decide/cluster/names.ts';
 import { LIMITS } from '../../members/postgres/configuration.ts';
@@ -6,9 +7,6 @@ import type { ClusterEdit, GroupStatus } from '../../model/api.ts';
 import type { Accepted, Change, ChangeTask, PendingChange } from '../../model/change.ts';
 import type { OperateRequest } from '../../model/record.ts';
 import { isGroupKey, type ClusterSpec } from '../../model/spec.ts';
-
-const restartsAll = ({ needs, kind, name }: Change, group: string): boolean =>
-  needs === 'restart' && (kind === 'engine' || (kind === 'group' && name === group));
 
 /** Who has caused a task and, for a restart, by changing what. A later request may have inherited it. */
 export function causeOf(

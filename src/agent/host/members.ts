@@ -42,7 +42,7 @@ import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { same } from '../../system/same.ts';
 import { rotateMemberLogs } from '../../engine/logging.ts';
 import { LOGS } from '../../manifest/defaults.ts';
-import { HostSizing } from './sizing.ts';
+import { HostSizing } from '../../common/sizing.ts';
 import type { Volume } from '../../volume/volume.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
 import type { HostOptions } from './options.ts';

@@ -5,6 +5,7 @@ import { withClusterToRead } from '../../control/observe/host-view.ts';
 import { shownSetting } from '../../model/conceal.ts';
 import type { GroupSpec } from '../../model/spec.ts';
 import type { Context } from '../context.ts';
+import { renderPreview } from '../print/preview.ts';
 import { renderTable } from '../print/table.ts';
 import { logFields, memoryText } from '../../manifest/group-keys.ts';
 import type { StatusDocument } from '../../model/api.ts';
@@ -17,20 +18,31 @@ export const define: Define = (command) => {
       'a group, if the cluster has several, and then assignments of the form `name=value`',
     )
     .option(
+      '--dry-run',
+      'print what would change and which members would restart, and change nothing',
+    )
+    .option(
       '--no-restart',
       'do not restart members if a setting requires it; `pgorbit restart` does it later',
     );
   command.example(
-    'pgorbit set\npgorbit set shared_buffers=256MB work_mem=16MB\npgorbit set memory=auto logs=jsonlog\npgorbit set main log_min_duration_statement=',
+    'pgorbit set\npgorbit set shared_buffers=256MB work_mem=16MB\npgorbit set memory=auto logs=jsonlog --dry-run\npgorbit set main log_min_duration_statement=',
   );
-  command.run<{ restart?: boolean }>(async (context, operands, options) => {
+  command.run<{ restart?: boolean; dryRun?: boolean }>(async (context, operands, options) => {
     const words = operands.flat() as string[];
     if (words.length <= 1 && !words[0]?.includes('=')) return list(context, words[0]);
     const { group, settings } = parseAssignments(words);
-    const { changes, status } = await changeSettings(context, settings, {
+    const [restart, dryRun] = [options.restart !== false, options.dryRun === true];
+    const { changes, status, preview } = await changeSettings(context, settings, {
       group,
-      restart: options.restart !== false,
+      restart,
+      dryRun,
     });
+    if (preview !== undefined) {
+      context.out.text(renderPreview(preview, restart));
+      if (changes.length === 0) context.out.text('The manifest would not have to change.\n');
+      return context.out.document({ dryRun, changes, ...preview });
+    }
     context.out.text(
       changes.length === 0 ? 'Done. The manifest did not have to change.\n' : 'Done.\n',
     );

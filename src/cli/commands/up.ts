@@ -25,6 +25,7 @@ import { endpointUri, withoutPassword } from '../../control/observe/uri.ts';
 import { lacking, RELEASE } from '../../contract/release.ts';
 import { warnOfEmbedded } from '../../control/builds/exposed.ts';
 import { describeDrift, driftIn } from '../../control/observe/declared.ts';
+import { renderPreview } from '../print/preview.ts';
 import { renderStatements } from '../print/statements.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
@@ -86,6 +87,7 @@ export const define: Define = (command) => {
       status,
       changes,
       declared = [],
+      preview,
     } = await applyManifest(context, manifest, {
       command: 'up',
       dryRun,
@@ -98,13 +100,15 @@ export const define: Define = (command) => {
       const statements = declared.flatMap((one) => one.statements);
       const drift = declared.flatMap(driftIn);
       for (const one of drift) context.progress.warn(describeDrift(one));
+      context.out.text(renderPreview(preview!, options.restart !== false));
       context.out.text(renderStatements(statements));
-      if (changes.length + statements.length + drift.length === 0)
+      if (changes.length + statements.length + drift.length + preview!.members.length === 0)
         context.out.text(`Cluster ${cluster} is what the manifest asks for: nothing to change.\n`);
       return context.out.document({
         cluster,
         dryRun: true,
         changes,
+        ...preview,
         ...(declared.length > 0 && { statements, drift }),
       });
     }

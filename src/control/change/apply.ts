@@ -13,6 +13,7 @@ import { ownAuthority } from '../machine/identity.ts';
 import { drawSecrets } from '../../engine/accounts.ts';
 import { foundSite } from '../sites/found-site.ts';
 import { type Manifest, shownPath, updateSource } from './manifest.ts';
+import type { Preview } from './preview.ts';
 import { type Beginnings, noteApplied } from './prepare.ts';
 import type { ChangePlan, ChangeRequest, Founding } from '../../common/api/calls/change.ts';
 
@@ -42,11 +43,11 @@ export interface ChangeOptions {
   confirm?: () => Promise<void>;
   /** Do not replace the authority, even if a removed host knew its key. */
   keepAuthority?: boolean;
+  /** Report the planned changes without making them. */
+  dryRun?: boolean;
 }
 
 export interface ApplyOptions extends ChangeOptions, Beginnings {
-  /** Report the planned changes without making them. */
-  dryRun?: boolean;
   /** Report how the hosts on other machines join the cluster, and wait until they have joined. */
   awaitHosts?: boolean;
 }
@@ -57,6 +58,8 @@ export interface Outcome extends Edited {
   status: StatusDocument | null;
   /** Only for a dry run. */
   declared?: DeclaredReport[];
+  /** Only for a dry run. */
+  preview?: Preview;
 }
 
 /**

@@ -24,6 +24,8 @@ import { declaresAny } from '../../model/declared.ts';
 import { readPasswordFiles } from './password-files.ts';
 import type { NewBackup, NewDatabase } from '../../model/requests.ts';
 import { requireRelease } from '../../contract/release.ts';
+import { previewOf } from './preview.ts';
+import { shownChange } from '../../manifest/change.ts';
 import { previewDeclared } from './statements.ts';
 import { waitHealthy } from '../observe/wait.ts';
 import { type Plan, planChange } from '../plan/change.ts';
@@ -118,14 +120,19 @@ export async function applyManifest(
   if (options.dryRun !== true) return change(control, cluster, check, options);
   const { plan, request } = await check();
   return {
-    added: [],
-    removed: [],
-    restarts: [],
-    changes: plan.changes,
-    status: null,
+    ...(await dryRun(control, plan)),
     declared: await previewDeclared(control, plan, request.passwords),
   };
 }
+
+const dryRun = async (control: Control, plan: Plan): Promise<Outcome> => ({
+  added: [],
+  removed: [],
+  restarts: [],
+  changes: plan.changes.map(shownChange),
+  status: null,
+  preview: await previewOf(control, plan),
+});
 
 /** Data that are restored or adopted stay as they are until an `up`. */
 async function declaring(
@@ -159,6 +166,7 @@ export async function editManifest(
   };
   control.progress.step('check');
   await refuseForeign(control.home, name);
+  if (options.dryRun === true) return dryRun(control, (await check()).plan);
   return change(control, name, check, options);
 }
 

@@ -66,11 +66,11 @@ export const scale = (
 export function changeSettings(
   control: Control,
   settings: Record<string, string | null>,
-  { group, restart }: { group: string | undefined; restart: boolean },
+  { group, ...options }: { group: string | undefined; restart: boolean; dryRun?: boolean },
 ): Promise<Outcome> {
   if (settings['consistency'] === 'eventual')
     control.progress.warn(
       'with consistency=eventual, a read on a replica may miss recent commits, and a query on several datanodes may see only a part of a transaction; no commit is lost',
     );
-  return editManifest(control, { command: 'set', restart }, { kind: 'set', settings, group });
+  return editManifest(control, { ...options, command: 'set' }, { kind: 'set', settings, group });
 }

@@ -280,3 +280,7 @@ export function refuseRemovedPrimary(
     );
   }
 }
+
+/** Whether the change restarts every server of `group`. */
+export const restartsAll = ({ needs, kind, name }: Change, group: string): boolean =>
+  needs === 'restart' && (kind === 'engine' || (kind === 'group' && name === group));

@@ -1,16 +1,18 @@
-/** Measures this host for the groups with `memory`. Each size is read once, so that settings stay. */
-import type { Place } from '../../common/place.ts';
-import { deriveSettings, sharingOf, type Capacity } from '../../manifest/sizing.ts';
-import type { DerivedSetting } from '../../model/report.ts';
-import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
-import { diskSpace } from '../../system/disk-space.ts';
-import { usableMemory } from '../../system/memory-limit.ts';
+/** Measures this machine for the groups with `memory`. Each size is read once, so that settings stay. */
+import type { Place } from './place.ts';
+import { deriveSettings, sharingOf, type Capacity } from '../manifest/sizing.ts';
+import type { DerivedSetting } from '../model/report.ts';
+import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
+import { diskSpace } from '../system/disk-space.ts';
+import { usableMemory } from '../system/memory-limit.ts';
+
+type Disk = Pick<Place, 'host' | 'storage' | 'dir'>;
 
 export class HostSizing {
   #memory: number | undefined;
-  readonly #disks = new WeakMap<Place, number>();
+  readonly #disks = new WeakMap<Disk, number>();
 
-  async of(spec: ClusterSpec, group: GroupSpec, place: Place): Promise<DerivedSetting[]> {
+  async of(spec: ClusterSpec, group: GroupSpec, place: Disk): Promise<DerivedSetting[]> {
     this.#memory ??= usableMemory();
     const sharing = sharingOf(spec, place.host);
     // A volume with a size can grow, and one on a storage host can't be measured from here.
@@ -22,7 +24,7 @@ export class HostSizing {
   }
 
   /** 0 for a broken disk, whose member still has to get its orders. */
-  async #diskOf(place: Place): Promise<number> {
+  async #diskOf(place: Disk): Promise<number> {
     const bytes =
       this.#disks.get(place) ?? (await diskSpace(place.dir).catch(() => null))?.totalBytes ?? 0;
     this.#disks.set(place, bytes);
