@@ -3,7 +3,7 @@
 # The cluster of sharded.yaml, with Citus as its engine. Install Citus first: see docs/guide/citus.md.
 # Here three addresses of this machine stand for three machines.
 #
-#     pgorbit up examples/citus.yaml
+#     cp examples/citus.yaml . && pgorbit up citus.yaml
 #     psql "$(pgorbit uri)"
 #     create table orders (id int primary key, item text) distribute by hash(id);
 cluster: citus

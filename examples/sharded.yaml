@@ -3,7 +3,7 @@
 # A sharded cluster as in Postgres-XC: a gtm, two coordinators, and three datanodes with a replica each. All servers are
 # ordinary PostgreSQL servers. Here three addresses of this machine stand for three machines.
 #
-#     pgorbit up examples/sharded.yaml
+#     cp examples/sharded.yaml . && pgorbit up sharded.yaml
 #     psql "$(pgorbit uri)"
 #     create table orders (id int primary key, item text) distribute by hash(id);
 cluster: xc

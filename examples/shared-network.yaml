@@ -4,7 +4,7 @@
 # PostgreSQL. The four machines there (172.25.9.67 to .70) are four addresses of this one, so that the file works as
 # it is. It needs root, and the packages nbdkit, libnbd-bin, xfsprogs and btrfs-progs.
 #
-#     pgorbit up examples/shared-network.yaml
+#     cp examples/shared-network.yaml . && pgorbit up shared-network.yaml
 #     pgorbit add replica              scale out: the storage host clones an image, no table crosses the network
 #     pgorbit remove n3                scale in: its image and its replication slot go with it
 cluster: shop

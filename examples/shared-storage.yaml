@@ -4,7 +4,7 @@
 # makes by hand, on ordinary PostgreSQL. There three machines compute (172.25.9.68 to .70); here three addresses of
 # this one do, so that the file works as it is.
 #
-#     pgorbit up examples/shared-storage.yaml
+#     cp examples/shared-storage.yaml . && pgorbit up shared-storage.yaml
 #     pgorbit add replica              scale out: a new node clones the volume, nothing is copied
 #     pgorbit remove ro2               scale in: its replication slot goes with it
 cluster: shop

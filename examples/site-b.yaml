@@ -3,8 +3,8 @@
 # A second site: a whole cluster as the standby of another (examples/three-node.yaml is the cluster `three`). Its group has the
 # name of the one that it copies; storage, commit, hosts and members are its own.
 #
-#     pgorbit up examples/three-node.yaml
-#     pgorbit up examples/site-b.yaml
+#     cp examples/three-node.yaml . && pgorbit up three-node.yaml
+#     cp examples/site-b.yaml . && pgorbit up site-b.yaml
 #     pgorbit site switchover --cluster three      hand over to it, and back by the same command
 cluster: three-b
 standby_of: three

@@ -3,7 +3,7 @@
 # One writer and two readers on one shared volume, and a standby on storage of its own: what PolarDB calls a disaster
 # recovery node. It follows without a vote and never takes over by itself.
 #
-#     pgorbit up examples/standby.yaml
+#     cp examples/standby.yaml . && pgorbit up standby.yaml
 #     pgorbit drill s1                    rehearse a disaster on a copy of it
 #     pgorbit promote s1 --as shop-dr     make it a cluster of its own
 cluster: shop

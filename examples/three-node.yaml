@@ -4,7 +4,7 @@
 # its own, and a commit is acknowledged when two of the three have it on disk, so that any one may be lost: what a
 # three-node deployment of PolarDB (DMA) makes by hand, on ordinary PostgreSQL.
 #
-#     pgorbit up examples/three-node.yaml
+#     cp examples/three-node.yaml . && pgorbit up three-node.yaml
 #     pgorbit add replica          a second reader, with a vote
 #     pgorbit add standby          a far copy without one
 cluster: three
