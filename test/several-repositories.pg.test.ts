@@ -139,6 +139,32 @@ test('a repository that is behind is passed over, and a delta restore from it lo
   expect(await ask('select count(*) from t')).toBe('2');
 }, 400_000);
 
+test('a repository that lacks the end of an abandoned timeline is not used for that time', async () => {
+  await cluster.up(manifestOf([a, b]));
+  await ask('create table t (n int)');
+  await restorable(a, b);
+  const early = (await ask('select clock_timestamp()::text'))!;
+  await ask('insert into t values (1)');
+  await restorable(a, b);
+  await takeAway(a);
+  await expect.poll(async () => (await stateOf(a))!.archive.error, WAIT).not.toBeNull();
+  await ask('insert into t values (2)');
+  const late = (await ask('select clock_timestamp()::text'))!;
+  await ask('insert into t values (3)');
+  const delta = ['restore', '--in-place', '--delta', '--yes', '--at'];
+  await cluster.must(...delta, early);
+  await putBack(a);
+  await ask('create table later ()');
+  await restorable(a, b);
+
+  const { term } = await cluster.group();
+  const refused = await cluster.cli(...delta, late, '--repo', a);
+  expect(refused.stderr).toContain('which a restore has abandoned');
+  expect(await cluster.group()).toMatchObject({ term, primary: 'n1' });
+  expect(await cluster.must(...delta, late)).toMatchObject({ repository: b });
+  expect(await ask('select count(*) from t')).toBe('2');
+}, 400_000);
+
 test('`restore --take-over` takes the last commits from the second repository, and continues both', async () => {
   await cluster.up(manifestOf([a, b]));
   await ask('create table t (n int)');

@@ -1,5 +1,5 @@
 /**
- * An image that is attached to a host: the NBD client of src/volume/network/attachment.ts, and the
+ * An image that is attached to a host: the NBD client of src/volume/network/client.sh, and the
  * file system on it. It outlives the agent, and never reconnects.
  */
 import { SILENT_S } from '../../src/volume/network/attachment.ts';

@@ -5,8 +5,7 @@
 import { basename } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';
 import { awaitComplete, readComplete } from '../archive/complete.ts';
-import { lastTransactionTime } from '../archive/end.ts';
-import type { Chain } from '../chain.ts';
+import { lastTransactionTime, withExactEnd } from '../archive/end.ts';
 import type { SystemFolder } from '../repository.ts';
 import { chainOf, type Verdict } from '../verify.ts';
 import { certainEnd, describeTarget, momentOf, type Target } from './target.ts';
@@ -36,11 +35,21 @@ export async function checkReachable(
       `${describeTarget(target)} may lie beyond the sound WAL: ${problem.message}`,
       { hint: 'restore to a moment before it, or from another copy of the repository' },
     );
-  const hasAllCommits = async (one: Chain): Promise<boolean> =>
-    (certainEnd(one, await readComplete(system))?.at ?? 0) >= target.ms;
-  if (await hasAllCommits(chain)) return;
-  const hasCaughtUp = await awaitComplete(system, target.ms, signal);
-  if (hasCaughtUp && (await hasAllCommits(await chainOf(system, info, momentOf(target))))) return;
+  const hasAllCommits = async (): Promise<boolean> => {
+    // The WAL is read afterwards, so it has at least what this file promises.
+    const complete = await readComplete(system);
+    const now = await withExactEnd(system, info, await chainOf(system, info, momentOf(target)));
+    const certain = certainEnd(now, complete);
+    return certain !== null && certain.at >= target.ms && certain.lsn <= now.end;
+  };
+  if (await hasAllCommits()) return;
+  if (chain.closedAt !== undefined)
+    throw new PgorbitError(
+      'target-unreachable',
+      `${describeTarget(target)} lies beyond the archived WAL of timeline ${chain.history.timeline}, which a restore has abandoned`,
+      { hint: 'restore to an earlier target, or from another repository' },
+    );
+  if ((await awaitComplete(system, target.ms, signal)) && (await hasAllCommits())) return;
   throw new PgorbitError(
     'target-unreachable',
     `${describeTarget(target)} lies beyond the archived WAL`,

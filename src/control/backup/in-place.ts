@@ -68,8 +68,10 @@ export function restoreInPlace(
       const place = await placeOf(control, request);
       const { among } = place;
       // The agent that chooses among them can't warn of one that it leaves out.
-      for (const { archive } of (among && groupAmong(before.groups, name).repositories) ?? [])
-        if (archive.error !== null)
+      const { repositories, primary } = groupAmong(before.groups, name);
+      for (const { archive } of (among && repositories) ?? [])
+        // Without a primary, every archiver has an error.
+        if (archive.error !== null && primary !== null)
           control.progress.warn(`${archive.to} may be left out: ${archive.error.message}`);
       const keyFile = among
         ? options.keyFile

@@ -199,8 +199,10 @@ export function primaryHung(context: Context): boolean {
       context.tell({ level: 'error', kind, member: primary, message });
     context.remember(`${kind}:${term}`, 1);
   };
+  // After a restore, commits wait as planned until a voter has the new data.
+  const isUnplanned = hang.forMs >= WAITING_MS && context.record.restore?.step !== 'switch';
   // The primary's agent reports its own findings.
-  if (hang.cause === 'voters' ? hang.forMs >= WAITING_MS : context.report(primary) === null)
+  if (hang.cause === 'voters' ? isUnplanned : context.report(primary) === null)
     tellOnce('commits-stalled', `the primary ${primary} does not work: ${what}`);
   if (hang.forMs < stallTimeoutOf(context.spec) + context.spec.electionDelayMs) return false;
   if (hang.cause === 'logins' && hang.forMs < REPLICAS_TRIED_MS) return false;

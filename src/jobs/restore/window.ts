@@ -1,6 +1,6 @@
 /** Reads what a repository can restore of one group: its backups, and the times that they reach. */
 import { readComplete } from '../../backup/archive/complete.ts';
-import { lastTransactionTime } from '../../backup/archive/end.ts';
+import { lastTransactionTime, withExactEnd } from '../../backup/archive/end.ts';
 import { isWhole, readDatanodes, readTimelines } from '../../backup/holdings.ts';
 import { ifDamaged } from '../../backup/info.ts';
 import { SystemFolder, systemsOf } from '../../backup/repository.ts';
@@ -50,6 +50,7 @@ export async function readWindow(
   const parts = await listSystems(datanodes.map((one) => new Snapshot(store, one.system.name)));
   const listed = backups.filter(({ info }) => !isSharded || isWhole(info));
   const restorable = listed.map((one) => describe(store, one, isSharded ? parts.backups : null));
+  const ends = new Map<string, Lsn | null>();
   const lastTimes = new Map<string, number | null>();
   const timelines = await readTimelines(system, infos).catch(ifDamaged({ histories: [] }));
   const stretches = await stretchesOf({
@@ -58,7 +59,11 @@ export async function readWindow(
     complete,
     now: readAt,
     isWhole: (info) => backups.some((one) => one.info === info && one.lineage !== null),
-    chainOf: (info, moment) => chainOf(system, info, moment),
+    chainOf: async (info, moment) => {
+      const chain = await chainOf(system, info, moment);
+      // The end of an abandoned timeline may be missing from its last segment.
+      return chain.closedAt === undefined ? chain : withExactEnd(system, info, chain, ends);
+    },
     lastTransaction: (info, chain) => lastTransactionTime(system, info, chain, lastTimes),
   });
   const spans: Span[] = [];
