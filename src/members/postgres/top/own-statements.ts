@@ -12,7 +12,7 @@ export const OWN_STATEMENTS: readonly string[] = [
   'set application_name = %',
   'reset application_name',
   'select distinct on (probin) pg_catalog.format(%',
-  'select pg_catalog.pg_advisory_unlock_all()',
+  'select pg_catalog.pg_advisory_unlock_all()%',
   'set transaction isolation level read committed',
   'discard %',
   'reset all',
