@@ -134,7 +134,7 @@ test('a repository that is behind is passed over, and a delta restore from it lo
 
   const delta = await cluster.cli('restore', '--in-place', '--delta', '--yes', '--repo', a);
   signal(archiver, 'SIGCONT');
-  expect(delta.stderr).toContain('lacks the last WAL');
+  expect(delta.stderr).toContain('lacks WAL up to');
   await cluster.waitHealthy();
   expect(await ask('select count(*) from t')).toBe('2');
 }, 400_000);

@@ -120,11 +120,13 @@ export async function runArchiver(options: ArchiverOptions): Promise<void> {
 }
 
 /** Where the newest complete backup ends; null if there is no backup. */
-export async function newestBackupEnd(system: SystemFolder): Promise<WalPoint | null> {
+export async function newestBackupEnd(
+  system: SystemFolder,
+): Promise<(WalPoint & { startedMs: number }) | null> {
   const label = (await system.labels()).at(-1);
   if (label === undefined) return null;
-  const { timeline, stopLsn } = await system.info(label);
-  return { timeline, lsn: parseLsn(stopLsn) - 1n };
+  const { timeline, stopLsn, startedAt } = await system.info(label);
+  return { timeline, lsn: parseLsn(stopLsn) - 1n, startedMs: Date.parse(startedAt) };
 }
 
 /** Turns an error of the archiver into a PgorbitError with a message for the user. */

@@ -297,9 +297,11 @@ async function readGap(system: SystemFolder): Promise<ArchiveGap | null> {
   if (text === null) return null;
   const gap = decodeText(GAP, text, system.path(GAP_FILE));
   const backup = await newestBackupEnd(system);
-  return backup !== null && backup.timeline >= gap.timeline && backup.lsn >= parseLsn(gap.to)
-    ? null
-    : gap;
+  if (backup === null || backup.timeline < gap.timeline) return gap;
+  if (backup.lsn >= parseLsn(gap.to)) return null;
+  // After a restore in place, a later backup can end at an earlier position.
+  const recordedMs = (await system.store.stat(system.key(GAP_FILE)))?.modifiedMs ?? Infinity;
+  return backup.timeline > gap.timeline && backup.startedMs > recordedMs ? null : gap;
 }
 
 /** Determines up to which time the source's WAL is archived. Pure except for its clock. */

@@ -16,18 +16,27 @@ export const archivesWithout = (
   });
 
 /**
- * Those of `lacking` because of which a delta restore would lose commits. One to `latest` needs them
- * in the repository that it reads. For any other, it is enough that they remain somewhere.
+ * The repositories because of which a delta restore would lose commits. One to `latest` needs them
+ * in the repository that it reads, whose WAL it has verified. For any other, it is enough that some
+ * repository can restore them.
+ * @param lacking those that lack the last WAL
  */
 export function missedByDelta(
-  { spec }: Context,
+  context: Context,
   { source }: Restore,
   prepared: PreparedData | undefined,
   lacking: readonly string[],
 ): readonly string[] {
   if (!isDelta(source)) return [];
-  const all = repositoriesOf(spec).map(({ archive }) => archive.to);
-  if (prepared?.target?.text !== 'latest') return lacking.length === all.length ? lacking : [];
-  const read = prepared.repository ?? source.repository;
-  return all.includes(read) ? lacking.filter((to) => to === read) : lacking;
+  const all = repositoriesOf(context.spec).map(({ archive }) => archive.to);
+  const read = prepared?.repository ?? source.repository;
+  if (prepared?.target?.text === 'latest')
+    return all.includes(read) ? lacking.filter((to) => to === read) : lacking;
+  const withGap = archivesWithout(context, (report) => report?.gap == null);
+  // The one that is read has a backup, even if its report does not show that yet.
+  const withoutBackup = archivesWithout(
+    context,
+    (report) => report?.backups?.restorableFrom !== null,
+  ).filter((to) => to !== read);
+  return new Set([...lacking, ...withGap, ...withoutBackup]).size === all.length ? all : [];
 }

@@ -192,8 +192,8 @@ function stopWriters(context: Context, restore: Restore, at: string): void {
   if (missed.length > 0 && context.report(context.record.primary ?? '')?.inRecovery === false)
     return void failRestore(context, {
       code: 'unsafe',
-      message: `archiving to ${missed.join(' and ')} fails, and --delta would overwrite the last WAL`,
-      hint: '`pgorbit status` shows why; --repo selects another repository, and without --delta, the present data are kept',
+      message: `--delta would overwrite the present data, which could not be restored from ${missed.join(' or ')}`,
+      hint: '`pgorbit status` shows why. Mend the archiving, or after a gap run `pgorbit backup`; --repo selects another repository, and without --delta, the present data are kept',
     });
   // After a failover during the preparation, the data need one more timeline.
   const newest = newestTimeline(context.record, context.input.seen);

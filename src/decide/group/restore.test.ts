@@ -151,7 +151,12 @@ describe('a delta restore', () => {
   });
 
   describe('with two repositories, of which only /a has the last WAL', () => {
-    const withTwo = (text: string, repository: string, error: object | null = null): Scene => {
+    const withTwo = (
+      text: string,
+      repository: string,
+      error: object | null = null,
+      ofA: object = {},
+    ): Scene => {
       const scene = new Scene();
       const archives = ['/a', '/b'].map((to) => ({ to, source: null, hosts: null, flushMs: 0 }));
       const [a, b] = archives.map(({ to }) => ({ to, host: 'h1', epoch: 1, sources: [] }));
@@ -164,7 +169,7 @@ describe('a delta restore', () => {
       scene.input = () =>
         ({
           ...input(),
-          archive: { ...a, ...END, error: null },
+          archive: { ...a, ...END, error: null, ...ofA },
           otherArchives: [{ ...b, timeline: 1, lsn: '0/800', error }],
         }) as never;
       ask(scene, DELTA);
@@ -184,6 +189,17 @@ describe('a delta restore', () => {
       const scene = withTwo(text, repository);
       scene.report('n1', STOPPED).decide();
       expect(scene.wait(61_000).restores).toBe(restores);
+    });
+
+    it.each([
+      ['a gap', { gap: { timeline: 1, from: '0/100', to: '0/200' } }],
+      ['no backup', { backups: { restorableFrom: null } }],
+    ])('does not give up the present data if /a has %s', (_, ofA) => {
+      const scene = withTwo('0/700', '/b', null, ofA);
+      scene.report('n1', STOPPED).decide();
+      expect(scene.wait(61_000).restores).toBeUndefined();
+      const { record } = withTwo('0/700', '/b', { code: 'no-space', message: 'full' }, ofA);
+      expect(record!.results[0]).toMatchObject({ ok: false, error: { code: 'unsafe' } });
     });
 
     it('does not stop the primary if the archiver that it needs fails', () => {

@@ -176,10 +176,10 @@ function awaitWriters(context: Context, restore: Restore): boolean {
   const flushMs = Math.max(0, ...repositoriesOf(context.spec).map((one) => one.archive.flushMs));
   if (!isArchived && waited < (overwritesEnd ? DELTA_ARCHIVE_MS : ARCHIVE_MS) + flushMs)
     return false;
-  if (!isArchived && overwritesEnd)
+  if (overwritesEnd)
     return failRestore(context, {
       code: 'unsafe',
-      message: `the archive ${missed.join(' and ')} lacks the last WAL, up to ${end.lsn}, which --delta would overwrite`,
+      message: `the archive ${missed.join(' and ')} lacks WAL up to ${end.lsn}, which --delta would overwrite`,
       hint: '`pgorbit status` shows what holds the archive up; without --delta, the present data are kept',
     });
   const { prepared, final } = preparationOf(context, restore) ?? {};
