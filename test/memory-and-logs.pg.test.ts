@@ -45,7 +45,7 @@ test('the server runs with the derived settings, unless `settings` has others', 
   const { stdout } = await cluster.cli('set', 'memory=256MB', '--dry-run');
   expect(stdout).toContain('memory auto → 256MB (restart)');
   expect(stdout).toMatch(/^shared_buffers +64MB +n1 +25% of memory: 256MB$/m);
-  expect(stdout).toContain('Would restart, one at a time: n1.');
+  expect(stdout).toContain('Would restart: n1.');
   const planned = await cluster.must('set', 'work_mem=9MB', 'app.token=hush', '--dry-run');
   expect(planned).toMatchObject({ dryRun: true, members: [{ member: 'n1', needs: 'reload' }] });
   expect(JSON.stringify(planned)).not.toContain('hush');

@@ -1,6 +1,6 @@
 /** Formats the errors of a manifest like a compiler. */
 import { MOST_ERRORS, type ManifestError } from './problem.ts';
-import { withoutUrls } from '../model/conceal.ts';
+import { mayHaveSecret, withoutUrls } from '../model/conceal.ts';
 import { displayWidth } from '../system/width.ts';
 
 /** A longer line of the manifest is not shown. */
@@ -23,7 +23,8 @@ export function formatErrors(errors: readonly ManifestError[], text: string): st
     ];
     // The URL of a webhook is a secret, even if it is too mistyped to be recognized.
     const written = lines[error.line - 1] ?? '';
-    const isShown = written.length <= LONGEST_LINE && !/^notify\b/.test(error.key);
+    const isShown =
+      written.length <= LONGEST_LINE && !/^notify\b/.test(error.key) && !mayHaveSecret(written);
     const line = isShown ? withoutUrls(written) : '';
     if (line.trim() !== '') {
       const before = line.slice(0, error.column - 1);

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { GROUP } from './defaults.ts';
 import type { ClusterSpec } from '../model/spec.ts';
 import { demoManifest } from './demo.ts';
-import { loadManifest, type LoadOptions } from './load.ts';
+import { formatErrors, loadManifest, type LoadOptions } from './load.ts';
 import { notesOn } from './notes.ts';
 import * as z from 'zod';
 import { ManifestSchema } from './schema.ts';
@@ -423,3 +423,16 @@ function manifestJsonSchema(): string {
   const schema = z.toJSONSchema(ManifestSchema, { target: 'draft-7', io: 'input' });
   return `${JSON.stringify({ $schema: schema.$schema, title: 'pgorbit manifest', ...schema }, null, 2)}\n`;
 }
+
+it.each([
+  "settings: { primary_conninfo: 'host=x password=SEKRET' }",
+  "pg_hba: ['host all all all ldapp ldapbindpasswd=SEKRET']",
+  "pg_hba: ['hots all all all ldap ldapbindpasswd=SEKRET']",
+  'roles: { app: { password: SEKRET } }',
+  'backup: { to: /b, secretAccessKey: SEKRET }',
+])('an error does not show the secret in %s', (line) => {
+  const text = `cluster: c\nhosts: { h1: 127.0.0.1 }\ngroups:\n  main:\n    storage: local\n    members: { n1: primary }\n    ${line}\n`;
+  const errors = errorsIn(text);
+  expect(errors).not.toEqual([]);
+  expect(JSON.stringify(errors) + formatErrors(errors, text)).not.toContain('SEKRET');
+});

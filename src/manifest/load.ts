@@ -1,5 +1,5 @@
 /** Loads a manifest. Returns either the cluster that it describes or its errors. */
-import { withoutUrls } from '../model/conceal.ts';
+import { mayHaveSecret, withoutUrls } from '../model/conceal.ts';
 import type { ClusterSpec } from '../model/spec.ts';
 import { checkConsistency } from './check.ts';
 import { locate } from './locate.ts';
@@ -102,10 +102,11 @@ export const errorsOf = (
   flaws: readonly Flaw[],
 ): ManifestError[] => flaws.slice(0, MOST_ERRORS).map((flaw) => errorAt(text, parsed, file, flaw));
 
-/** The URL of a webhook is a secret, also if it is mistyped or in the wrong place. */
+/** Secrets, such as the URL of a webhook, are hidden also if they are mistyped or in the wrong place. */
 const concealed = (message: string, path: readonly string[]): string =>
   withoutUrls(
-    path[0] === 'notify' && !['format', 'heartbeat'].includes(path.at(-1)!)
+    (path[0] === 'notify' && !['format', 'heartbeat'].includes(path.at(-1)!)) ||
+      mayHaveSecret(`${path.at(-1)}: ${message}`)
       ? message.replace(/ cannot be ".*/s, ' cannot be this text')
       : message,
   );

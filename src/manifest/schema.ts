@@ -58,7 +58,7 @@ const isAddress = (text: string): boolean =>
 const addressError = (issue: { input?: unknown }): string => {
   const found = typeof issue.input === 'string' ? /^([^:]+):(\d+)$/.exec(issue.input) : null;
   return found
-    ? `a separate port: \`{ address: ${found[1]}, port: ${found[2]} }\``
+    ? `\`${found[1]}\` alone: PostgreSQL's port is the \`port\` of a member, and the agent's that of the host`
     : 'an IP address or a host name';
 };
 const address = z

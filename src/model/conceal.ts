@@ -11,6 +11,10 @@ export const shownSetting = (name: string, value: string): string =>
     ? NOT_SHOWN
     : value;
 
+/** Whether a line of a manifest may have a secret. The keys that end in `_file` only say where one is. */
+export const mayHaveSecret = (line: string): boolean =>
+  SECRET_VALUE.test(line.replaceAll(/\w+_file\b/g, ''));
+
 /** Any part of a field can be quoted, and a list goes on after a comma. */
 const FIELD = /\s*(?:"[^"]*"?|,\s*|[^\s"])+/g;
 const SECRET_OPTION = /^(.*?(?:passw|secret|token)[\w.]*=|ldapurl=(?=.*@))/i;

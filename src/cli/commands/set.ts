@@ -23,7 +23,7 @@ export const define: Define = (command) => {
     )
     .option(
       '--no-restart',
-      'do not restart members if a setting requires it; `pgorbit restart` does it later',
+      'do not restart members if a setting requires it; `pgorbit restart` or the next change does it later',
     );
   command.example(
     'pgorbit set\npgorbit set shared_buffers=256MB work_mem=16MB\npgorbit set memory=auto logs=jsonlog --dry-run\npgorbit set main log_min_duration_statement=',

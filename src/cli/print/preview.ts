@@ -14,7 +14,7 @@ export function renderPreview({ values, derived, members }: Preview, restarts: b
   }
   const titles = {
     reload: 'Would reload',
-    restart: restarts ? 'Would restart, one at a time' : 'Would wait for `pgorbit restart`',
+    restart: restarts ? 'Would restart' : 'Would wait for `pgorbit restart`',
   };
   return [
     renderTable(values, ({ key, value }) => ({ key, value })),

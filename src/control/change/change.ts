@@ -24,6 +24,7 @@ import { declaresAny } from '../../model/declared.ts';
 import { readPasswordFiles } from './password-files.ts';
 import type { NewBackup, NewDatabase } from '../../model/requests.ts';
 import { requireRelease } from '../../contract/release.ts';
+import { pendingRestarts } from '../../decide/cluster/health.ts';
 import { previewOf } from './preview.ts';
 import { shownChange } from '../../manifest/change.ts';
 import { previewDeclared } from './statements.ts';
@@ -251,8 +252,13 @@ async function show(
       `${asked.restarts.join(', ')} ${
         options.restart === false
           ? 'takes effect at the next restart'
-          : 'needs a restart: replicas first, the primary last, one at a time; clients of each are cut off for a moment'
+          : 'needs a restart, one member at a time: replicas first, unless a limit such as max_connections is lowered; clients of each are cut off for a moment'
       }`,
+    );
+  const owed = plan.present.status?.groups.flatMap(pendingRestarts).flatMap((one) => one.settings);
+  if (options.restart !== false && owed?.length)
+    progress.warn(
+      `members are restarted for ${[...new Set(owed)].join(', ')}, as an earlier change needs; --no-restart leaves that for later`,
     );
   progress.done();
   if (plan.changes.length > 0) progress.report({ kind: 'changes', changes: plan.changes });

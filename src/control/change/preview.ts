@@ -114,6 +114,7 @@ function membersOf({ manifest, before, changes, present }: Plan): Preview['membe
     );
     return serversOf(spec).flatMap(({ name: member }) => {
       if (before?.groups[group]?.members[member] === undefined) return [];
+      if (status?.members.some((one) => one.name === member && one.stoppedSince)) return [];
       const restarts =
         pending.includes(member) ||
         changes.some(
