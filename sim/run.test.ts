@@ -51,6 +51,13 @@ describe('simulated groups', () => {
     },
   );
 
+  it.each([1561, 2229])(
+    'overwrite nothing for a delta restore that is still being verified: %i',
+    async (seed) => {
+      expect((await runSeed({ seed })).violation).toBeNull();
+    },
+  );
+
   it('drop the WAL of an absent new member when a reverted primary resumes', async () => {
     expect((await runSeed({ seed: 31714 })).violation).toBeNull();
   });

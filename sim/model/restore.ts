@@ -33,6 +33,8 @@ export function restoresOf(
   const archived = (): Data => {
     const sources = disks
       .inUse()
+      // Half-restored data were never archived.
+      .filter(({ marker }) => marker.incarnation !== 0)
       .flatMap(({ data }) => (data?.accounts && data.logger === null && data.flushed ? data : []))
       .filter(({ wal }) => !wal.some((record) => invariants.strays.has(record)));
     if (sources.length === 0) throw new PgorbitError('no-such-backup', 'there is no backup');

@@ -15,7 +15,9 @@ export async function switchData(
   const holding = await folder.holding();
   member.nowDoing('switching to the restored data');
   const restore = orders.restore?.wanted;
-  const delta = restore !== undefined && isDelta(restore.source) ? restore : null;
+  // While a later restore is being verified, the goal is still that of the one that has failed.
+  const isOfGoal = restore?.prepared?.suffix === goal.suffix;
+  const delta = isOfGoal && isDelta(restore.source) ? restore : null;
   if (holding.kind !== 'data' || holding.marker.incarnation !== orders.record.incarnation) {
     const prepared = delta === null ? storage.preparedDir(goal.suffix) : place.dir;
     if (delta === null) await storage.openPrepared(goal.suffix);
