@@ -83,3 +83,19 @@ test.each([
   });
   expect(steps.filter(({ sql }) => sql.includes('statement_timeout'))).toHaveLength(count);
 });
+
+test("a report does not show the secret in a role's setting", () => {
+  const roles = [{ name: 'app', settings: { 'app.jwt_secret': 'SEKRET', work_mem: '8MB' } }];
+  const plan = planDeclared({
+    declared: { roles, databases: [] },
+    applied: NOTHING_APPLIED,
+    nodes: [{ group: 'main', facts: NO_SERVER }],
+    stored: [],
+    superuser: 'postgres',
+    monitor: 'pgorbit_monitor',
+  });
+  expect(JSON.stringify(plan.steps)).toContain('SEKRET');
+  const report = JSON.stringify(reportOf('main', plan));
+  expect(report).toContain('8MB');
+  expect(report).not.toContain('SEKRET');
+});

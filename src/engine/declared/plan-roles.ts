@@ -1,4 +1,5 @@
 /** Compares a declared role with the one that a server has. Pure, except for new passwords. */
+import { shownSetting } from '../../model/conceal.ts';
 import type { RolePasswords, RoleSpec } from '../../model/declared.ts';
 import { shellWord } from '../../system/shell-word.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
@@ -112,11 +113,14 @@ export function* planRole(spec: RoleSpec, password: PasswordPlan, input: ServerI
     (literalsOf(name, present.get(name)!) === literalsOf(name, value) ||
       (input.facts !== input.visible && isWithoutUnit(present.get(name)!, value)));
   for (const [name, value] of Object.entries(spec.settings))
-    if (!has(name, value))
-      yield shared(
-        `ALTER ROLE ${role} SET ${quoteIdent(name)} = ${literalsOf(name, value)}`,
-        before?.settings[name] === value ? drift(`does not have the declared ${name}`) : null,
-      );
+    if (!has(name, value)) {
+      const set = `ALTER ROLE ${role} SET ${quoteIdent(name)} =`;
+      const why = before?.settings[name] === value ? `does not have the declared ${name}` : null;
+      yield {
+        ...shared(`${set} ${literalsOf(name, value)}`, why && drift(why)),
+        ...(shownSetting(name, value) !== value && { shown: `${set} '********'` }),
+      };
+    }
   for (const name of Object.keys(before?.settings ?? {}))
     if (!Object.hasOwn(spec.settings, name) && present.has(name))
       yield shared(`ALTER ROLE ${role} RESET ${quoteIdent(name)}`, null);

@@ -58,8 +58,8 @@ export function planDeclared({ nodes, stored, ...rest }: PlanInput): Plan {
 /** The names of tables are chosen by others, and must not control a terminal. */
 const printable = (text: string): string => text.replaceAll(/\p{Cc}/gu, '\uFFFD');
 
-export const shownSql = ({ sql, verifier }: Step): string =>
-  printable(verifier === undefined ? sql : `${sql} PASSWORD '********'`);
+export const shownSql = ({ sql, shown = sql, verifier }: Step): string =>
+  printable(verifier === undefined ? shown : `${sql} PASSWORD '********'`);
 
 export const driftOf = (steps: readonly Step[]): string[] =>
   [...new Set(steps.flatMap(({ drift }) => drift ?? []))].map(printable);

@@ -9,6 +9,8 @@ export interface Step {
   sql: string;
   /** Follows `sql` as the role's password. It is kept apart, so that nothing shows it. */
   verifier?: string;
+  /** What people see instead of `sql`, which has a secret. */
+  shown?: string;
   createsExtension?: true;
   /** What the step repairs; null if the manifest asks for it for the first time. */
   drift: string | null;
