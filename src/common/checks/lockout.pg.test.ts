@@ -59,3 +59,13 @@ test('accepts values that work, and those that are in force', async () => {
     change({ settings: broken }, { settings: { ...broken, jit: 'off' } }),
   ).resolves.toBeUndefined();
 });
+
+test('refuses a new rule whose method the build lacks', async () => {
+  const pam = { pg_hba: ['host all app 10.0.0.0/8 pam pamservice=postgresql'] };
+  await expect(change({}, pam)).rejects.toMatchObject({
+    code: 'setting-refused',
+    message: expect.stringContaining('the method pam'),
+  });
+  await expect(change(pam, pam)).resolves.toBeUndefined();
+  await expect(change({}, { pg_hba: ['host all app pam md5'] })).resolves.toBeUndefined();
+});

@@ -2,6 +2,9 @@
  * Refuses settings that PostgreSQL accepts, and with which no client could log in. Only what has
  * changed is checked, so that nothing here keeps a cluster from starting or from being repaired.
  */
+import { tokensOfRule } from '../../engine/access-rules.ts';
+import { describeBuild } from '../../engine/builds/describe.ts';
+import { METHODS } from '../../engine/builds/needs.ts';
 import type { Engine } from '../../engine/find.ts';
 import { isOff } from '../../engine/settings.ts';
 import { connectionsForClients } from '../../manifest/connections.ts';
@@ -67,6 +70,20 @@ const runsOn = (hosts: readonly string[], spec: ClusterSpec, group: GroupSpec): 
     ),
   );
 
+/** A server with such a rule would not start. */
+async function refuseMissingMethod(engine: Engine, rule: string): Promise<void> {
+  const fields = tokensOfRule(rule);
+  if ('message' in fields) return;
+  const method = fields.findLast(([first]) => !first!.text.includes('='))?.[0]!.text ?? '';
+  const feature = Object.hasOwn(METHODS, method) ? METHODS[method] : undefined;
+  if (feature !== undefined && !(await describeBuild(engine)).features.includes(feature))
+    throw new PgorbitError(
+      'setting-refused',
+      `a rule of pg_hba has the method ${method}, without which PostgreSQL ${engine.version} in ${engine.bin} was built`,
+      { hint: '`pgorbit engine ls` shows the builds and their features' },
+    );
+}
+
 /**
  * @param hosts those that run `engine`
  * @throws `setting-refused`
@@ -88,6 +105,8 @@ export async function refuseLockouts(
         { hint: `raise it by at least ${1 - room}, or reserve fewer connections` },
       );
     const isNewHere = old === undefined || !runsOn(hosts, before!, old);
+    for (const rule of group.hba ?? [])
+      if (isNewHere || !old.hba?.includes(rule)) await refuseMissingMethod(engine, rule);
     for (const [whom, settings] of loginsOf(group)) {
       const former = loginsOf(old).get(whom) ?? old?.settings ?? {};
       const changed = Object.keys({ ...former, ...settings }).filter(
