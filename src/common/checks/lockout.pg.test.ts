@@ -1,6 +1,6 @@
 import { beforeAll, expect, test } from 'vitest';
 import { stringify } from 'yaml';
-import type { Engine } from '../../engine/find.ts';
+import { listEngines, type Engine } from '../../engine/find.ts';
 import { loadManifest } from '../../manifest/load.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { refuseLockouts } from './lockout.ts';
@@ -10,10 +10,12 @@ import { join } from 'node:path';
 import { testEngines } from '../../engine/testing/scratch.ts';
 
 let engine: Engine;
+let embedded: Engine;
 beforeAll(async () => {
   const home = await mkdtemp(join(tmpdir(), 'pgorbit-test-'));
   await chmod(home, 0o755);
   engine = (await testEngines(home)).find(({ major }) => major === 18)!;
+  embedded = (await listEngines(home)).find(({ source }) => source === 'embedded')!;
   return () => rm(home, { recursive: true });
 });
 
@@ -61,11 +63,13 @@ test('accepts values that work, and those that are in force', async () => {
 });
 
 test('refuses a new rule whose method the build lacks', async () => {
+  const check = (before: object, after: object) =>
+    refuseLockouts(embedded, ['h1'], specOf(before), specOf(after));
   const pam = { pg_hba: ['host all app 10.0.0.0/8 pam pamservice=postgresql'] };
-  await expect(change({}, pam)).rejects.toMatchObject({
+  await expect(check({}, pam)).rejects.toMatchObject({
     code: 'setting-refused',
     message: expect.stringContaining('the method pam'),
   });
-  await expect(change(pam, pam)).resolves.toBeUndefined();
-  await expect(change({}, { pg_hba: ['host all app pam md5'] })).resolves.toBeUndefined();
+  await expect(check(pam, pam)).resolves.toBeUndefined();
+  await expect(check({}, { pg_hba: ['host all app pam md5'] })).resolves.toBeUndefined();
 });
