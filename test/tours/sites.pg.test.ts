@@ -174,4 +174,9 @@ step('`standby follow` makes the old primary its standby, and undoes its writes'
   expect(await queryAt(target!, 'table notes')).toEqual([{ note }]);
   await a.must('sql', '-c', "update notes set note = 'of dr'", ...dr);
   await expect.poll(() => queryAt(target!, 'table notes'), WAIT).toEqual([{ note: 'of dr' }]);
+  // Its folder is still on the volume of the old cluster.
+  const started = () => queryAt(target!, 'select pg_postmaster_start_time()');
+  const before = await started();
+  await a.must('destroy', '--cluster', 'a', '--yes');
+  expect(await started()).toEqual(before);
 });

@@ -258,6 +258,9 @@ async function stopStrays(
       control.progress.warn(refusal.message);
       continue;
     }
+    // After `standby follow`, a folder on this cluster's volume is a member of another.
+    const marker = await readMarker(dirname(dataDir)).catch(() => null);
+    if (marker !== null && marker.cluster !== file.cluster) continue;
     const logger = await adoptLogger(dataDir, account);
     if (logger !== null) {
       control.progress.note(
