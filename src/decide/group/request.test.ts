@@ -14,3 +14,8 @@ it('lets a switchover replace a restart only if the restarted member is silent',
     results: [{ kind: 'restart', ok: false }],
   });
 });
+
+it.each(['logger', 'standby'] as const)('says why a switchover to a %s is refused', (role) => {
+  const scene = new Scene().add('n4', role);
+  expect(() => scene.ask({ kind: 'switchover', group: 'main', to: 'n4' })).toThrow(`is a ${role}`);
+});

@@ -377,6 +377,14 @@ function switchoverTarget(context: Context, wanted: string | null): string {
   known(context, [wanted]);
   if (wanted === context.record.primary)
     throw new PgorbitError('usage', `${wanted} is already the primary`);
+  if (context.member(wanted).role === 'logger')
+    throw new PgorbitError('unsafe', `${wanted} cannot take over: it is a logger, without data`, {
+      hint: 'name a replica',
+    });
+  if (context.member(wanted).role === 'standby')
+    throw new PgorbitError('unsafe', `${wanted} cannot take over: it is a standby`, {
+      hint: `name a replica; \`pgorbit promote ${wanted} --as NAME\` makes it a cluster of its own`,
+    });
   refuseUnknown(context, wanted);
   if (!isElectable(context, wanted) || !streams(context, wanted)) {
     throw new PgorbitError(
