@@ -50,7 +50,7 @@ export const isMajority = (voters: readonly string[], names: readonly string[]):
  * voters.
  *
  * There are two sufficient conditions. Either V - k voters have promised. At least one of them has
- * every acknowledged commit, and the fewer than k others can't acknowledge new ones. Or every
+ * every acknowledged commit, and the k others can't commit, because that takes k + 1. Or every
  * member that may have accepted writes has promised. No commit can exist that none of them has.
  */
 export function mayElect(
