@@ -30,8 +30,11 @@ export function missedByDelta(
   if (!isDelta(source)) return [];
   const all = repositoriesOf(context.spec).map(({ archive }) => archive.to);
   const read = prepared?.repository ?? source.repository;
-  if (prepared?.target?.text === 'latest')
-    return all.includes(read) ? lacking.filter((to) => to === read) : lacking;
+  if (prepared?.target?.text === 'latest') {
+    if (all.includes(read)) return lacking.filter((to) => to === read);
+    // It may be any of them under another name, or that of another cluster.
+    if (lacking.length > 0) return lacking;
+  }
   const withGap = archivesWithout(context, (report) => report?.gap == null);
   // The one that is read has a backup, even if its report does not show that yet.
   const withoutBackup = archivesWithout(

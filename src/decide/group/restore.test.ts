@@ -156,6 +156,7 @@ describe('a delta restore', () => {
       repository: string,
       error: object | null = null,
       ofA: object = {},
+      ofB: object = {},
     ): Scene => {
       const scene = new Scene();
       const archives = ['/a', '/b'].map((to) => ({ to, source: null, hosts: null, flushMs: 0 }));
@@ -170,7 +171,7 @@ describe('a delta restore', () => {
         ({
           ...input(),
           archive: { ...a, ...END, error: null, ...ofA },
-          otherArchives: [{ ...b, timeline: 1, lsn: '0/800', error }],
+          otherArchives: [{ ...b, timeline: 1, lsn: '0/800', error, ...ofB }],
         }) as never;
       ask(scene, DELTA);
       const report = ready(scene.record!.restore!.timeline);
@@ -200,6 +201,15 @@ describe('a delta restore', () => {
       expect(scene.wait(61_000).restores).toBeUndefined();
       const { record } = withTwo('0/700', '/b', { code: 'no-space', message: 'full' }, ofA);
       expect(record!.results[0]).toMatchObject({ ok: false, error: { code: 'unsafe' } });
+    });
+
+    it.each([
+      [null, 1],
+      [{ timeline: 1, from: '0/100', to: '0/200' }, undefined],
+    ])('to latest from elsewhere, if both have the last WAL and the gap %j', (gap, restores) => {
+      const scene = withTwo('latest', '/copy', null, { gap }, { ...END, gap });
+      scene.report('n1', STOPPED).decide();
+      expect(scene.wait(61_000).restores).toBe(restores);
     });
 
     it('does not stop the primary if the archiver that it needs fails', () => {
