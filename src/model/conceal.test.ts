@@ -8,6 +8,7 @@ it.each([
   ['app.settings.jwt_secret', 'hunter2'],
   ['anon.salt', 'hunter2'],
   ['app.url', 'https://me:hunter/2@example.com'],
+  ['app.chat', 'https://example.com/services/T1/B2/hunter2hunter2hunter2'],
   ['app.options', '{"api_key": "hunter2"}'],
 ])('hides %s = %s', (name, value) => expect(shownSetting(name, value)).toBe('(not shown)'));
 
@@ -17,6 +18,7 @@ it.each([
   ['backup.key_file', '/etc/key'],
   ['log_line_prefix', '%m %u@%d '],
   ['archive_command', ''],
+  ['app.site', 'https://a-shop-with-a-very-long-name.example.com/orders'],
 ])('shows %s = %s', (name, value) => expect(shownSetting(name, value)).toBe(value));
 
 it.each([

@@ -5,9 +5,13 @@ export const NOT_SHOWN = '(not shown)';
 const SECRET_NAME =
   /command$|conninfo$|\..*(pass|pwd|secret|token|credential|key(?!_file$)|salt|dsn|webhook)/i;
 const SECRET_VALUE = /(password|passwd|pwd|secret|token|key)\w*["']?\s*[=:]|:\/\/\S*@/i;
+/** Whoever knows the address of a webhook can use it. Its path has a long random word. */
+const SECRET_URL = /https?:\/\/[^\s/?]+[/?]\S*?[\w-]{20}/i;
 
 export const shownSetting = (name: string, value: string): string =>
-  SECRET_VALUE.test(value) || (SECRET_NAME.test(name) && !/^(on|off|true|false|)$/i.test(value))
+  SECRET_VALUE.test(value) ||
+  SECRET_URL.test(value) ||
+  (SECRET_NAME.test(name) && !/^(on|off|true|false|)$/i.test(value))
     ? NOT_SHOWN
     : value;
 
