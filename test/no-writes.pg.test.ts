@@ -4,6 +4,8 @@ import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { basename, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { ageData } from '../src/members/postgres/testing/age.ts';
+import { LOOK_MS } from '../src/system/idle-heap.ts';
+import { sleep } from '../src/system/lifecycle.ts';
 import { childrenOf, identify } from '../src/system/proc.ts';
 import { askMember } from './support/ask.ts';
 import { statusAt } from './support/checks.ts';
@@ -136,6 +138,9 @@ describe('a quorum group', () => {
     const router = childrenOf(groups[0]!.routers[0]!.pid!)[0] ?? groups[0]!.routers[0]!.pid!;
     const restore = useUpDescriptors(router);
     await expect.poll(reasons).toContainEqual(lackOf('a router'));
+    // The worker measures its memory meanwhile, for which it would open a file.
+    await sleep(LOOK_MS + 1000);
+    expect(identify(router)).not.toBeNull();
     restore();
     await expect.poll(reasons).toEqual([]);
     await cluster.waitHealthy();

@@ -1,6 +1,7 @@
 /** Assembles the worker process of a router or a coordinator: a listener for each endpoint. */
 import type { Socket } from 'node:net';
 import { Lifecycle } from '../system/lifecycle.ts';
+import { residentBytes } from '../system/resident-memory.ts';
 import { PEER_CHECK_MS } from '../system/tcp.ts';
 import type { Account, CertificateFiles, PgBouncerSettings, RouterLimit } from '../model/spec.ts';
 import { TopologyFollower } from '../topology/follow.ts';
@@ -237,7 +238,7 @@ export class Router {
     return [
       {
         clients: clients.length,
-        memory: process.memoryUsage.rss(),
+        memory: residentBytes(),
         logging_in: others,
         paused: servers.isPaused,
       },

@@ -5,6 +5,7 @@ import { storageHostOf, volumeOf } from '../../decide/group/on-volume.ts';
 import type { MemberReport } from '../../model/report.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import type { AgentFacts, GroupFacts, MetricFacts } from '../../monitoring/metrics/facts.ts';
+import { residentBytes } from '../../system/resident-memory.ts';
 import { reportsOf, type Services } from '../host/services.ts';
 import { certificatesIn } from '../../common/identity/ca.ts';
 import { preparedOn, Spaces, tablesOf } from './sources.ts';
@@ -84,7 +85,7 @@ function agentFacts(agent: Sources): AgentFacts {
     heardAt: heardMs === Infinity ? null : Date.now() - heardMs,
     startedAt: performance.timeOrigin,
     cpuSeconds: (user + system) / 1e6,
-    residentBytes: process.memoryUsage.rss(),
+    residentBytes: residentBytes(),
   };
 }
 

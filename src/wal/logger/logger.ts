@@ -10,6 +10,7 @@ import { diskSpace } from '../../system/disk-space.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
 import { Bell, Lifecycle } from '../../system/lifecycle.ts';
 import { formatLsn, parseLsn, type Lsn } from '../../system/lsn.ts';
+import { residentBytes } from '../../system/resident-memory.ts';
 import { type PurgeRules, decidePurge, isShortOfSpace } from './purge.ts';
 import { Receiver, type Upstream } from './receive.ts';
 import { type SendSettings, WalServer, type ServeOptions } from './serve.ts';
@@ -256,7 +257,7 @@ export class Logger {
       systemIdentifier,
       oldest: segments[0] ? formatLsn(segments[0].start) : null,
       bytes: segments.length * segmentSize,
-      rss: process.memoryUsage.rss(),
+      rss: residentBytes(),
       upstream: receiver && {
         host: receiver.upstream.host,
         port: receiver.upstream.port,
