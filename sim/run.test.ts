@@ -58,6 +58,13 @@ describe('simulated groups', () => {
     },
   );
 
+  it.each([244, 2486])(
+    'are restored again after a failed delta restore of their only data: %i',
+    async (seed) => {
+      expect((await runSeed({ seed })).violation).toBeNull();
+    },
+  );
+
   it('drop the WAL of an absent new member when a reverted primary resumes', async () => {
     expect((await runSeed({ seed: 31714 })).violation).toBeNull();
   });

@@ -37,7 +37,12 @@ export function restoresOf(
       .filter(({ marker }) => marker.incarnation !== 0)
       .flatMap(({ data }) => (data?.accounts && data.logger === null && data.flushed ? data : []))
       .filter(({ wal }) => !wal.some((record) => invariants.strays.has(record)));
-    if (sources.length === 0) throw new PgorbitError('no-such-backup', 'there is no backup');
+    if (sources.length === 0) {
+      // A backup outlives the data that a delta restore has overwritten.
+      const verified = backups.get(disks);
+      if (verified !== undefined) return verified;
+      throw new PgorbitError('no-such-backup', 'there is no backup');
+    }
     const { wal, flushed } = random.pick(sources);
     return { ...newData(), accounts: true, wal: wal.slice(0, random.int(1, flushed)) };
   };
