@@ -45,13 +45,20 @@ groups:
       volume = await makeTestVolume({ fs: 'btrfs', size: 4096 * MB });
       cluster = await TestCluster.open({ volumes: [volume.path] });
       await up(false);
-      // Each row has a page to itself.
+      // Each row has a page to itself. Autovacuum could overwrite the other half, too.
       await askMember(
         cluster,
-        "create table t with (fillfactor = 10) as select id, 0 n, repeat('x', 500) from generate_series(1, 90000) id",
+        "create table t with (fillfactor = 10, autovacuum_enabled = false) as select id, 0 n, repeat('x', 500) from generate_series(1, 90000) id",
       );
       await askMember(cluster, 'vacuum freeze t');
       await askMember(cluster, 'checkpoint');
+      // Otherwise the sizes of the extents, and so the waste, depend on when the pages were flushed.
+      const file = await askMember(
+        cluster,
+        "select current_setting('data_directory') || '/' || pg_relation_filepath('t')",
+      );
+      await mustRun('btrfs', ['filesystem', 'defragment', '-f', '-t', '32M', file!]);
+      await measure();
       await overwrite();
       await cluster.must('volume', 'reclaim', '--reclone');
       await expect.poll(async () => (await measure()).waste).toBeGreaterThan(300 * MB);
