@@ -79,7 +79,7 @@ async function refuseMissingMethod(engine: Engine, rule: string): Promise<void> 
   if (feature !== undefined && !(await describeBuild(engine)).features.includes(feature))
     throw new PgorbitError(
       'setting-refused',
-      `a rule of pg_hba has the method ${method}, without which PostgreSQL ${engine.version} in ${engine.bin} was built`,
+      `a rule of pg_hba has the method ${method}, but PostgreSQL ${engine.version} in ${engine.bin} was built without it`,
       { hint: '`pgorbit engine ls` shows the builds and their features' },
     );
 }
