@@ -123,7 +123,6 @@ test('a repository that is behind is passed over, and a delta restore from it lo
   await cluster.up(manifestOf([a, b]));
   await ask('create table t (n int)');
   await restorable(a, b);
-  // This archiver reports no error, so the restore finds out only after it has stopped the primary.
   const archiver = [(await stateOf(a))!.archive.pid!];
   signal(archiver, 'SIGSTOP');
   await ask('insert into t values (1)');
@@ -131,12 +130,18 @@ test('a repository that is behind is passed over, and a delta restore from it lo
   await ask('insert into t values (2)');
   await restorable(b);
   expect(await restored('then', '--at', time)).toEqual([b, '1']);
+  signal(archiver, 'SIGCONT');
+  await restorable(a, b);
 
+  signal(archiver, 'SIGSTOP');
+  await ask('insert into t values (3)');
   const delta = await cluster.cli('restore', '--in-place', '--delta', '--yes', '--repo', a);
   signal(archiver, 'SIGCONT');
-  expect(delta.stderr).toContain('lacks WAL up to');
+  // A stopped archiver has no error for 15 seconds, so the restore finds out only after it has
+  // stopped the primary. If the preparation takes longer, it refuses before that.
+  expect(delta.stderr).toMatch(/lacks WAL up to|could not be restored from/);
   await cluster.waitHealthy();
-  expect(await ask('select count(*) from t')).toBe('2');
+  expect(await ask('select count(*) from t')).toBe('3');
 }, 400_000);
 
 test('a repository that lacks the end of an abandoned timeline is not used for that time', async () => {
