@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { expect, test } from 'vitest';
-import { archiveContinuously, type Progress } from './continuous.ts';
+import { archiveContinuously, type Progress, readGap } from './continuous.ts';
 
 test('reports a repository that hangs while it is opened', async () => {
   const end = new AbortController();
@@ -28,4 +28,22 @@ test('reports a repository that hangs while it is opened', async () => {
   expect(told).toMatchObject([
     { state: 'waiting', error: { message: 'archiving to /srv/frozen has not begun within 15 s' } },
   ]);
+});
+
+test.each([
+  ['ended before it', 2, '0/1800', 1, true],
+  ['ended after it', 2, '0/3000', 9, false],
+  ['is of an earlier timeline', 1, '0/3000', 9, true],
+  ['is of a later timeline, and began before the gap was found', 3, '0/800', 1, true],
+  ['followed a restore to an earlier position', 3, '0/800', 9, false],
+])('a gap, if the newest backup %s', async (_, timeline, stopLsn, startedMs, matters) => {
+  const gap = { timeline: 2, from: '0/1000', to: '0/2000' };
+  const system = {
+    key: String,
+    path: String,
+    store: { get: () => Buffer.from(JSON.stringify(gap)), stat: () => ({ modifiedMs: 5 }) },
+    labels: () => ['newest'],
+    info: () => ({ timeline, stopLsn, startedAt: new Date(startedMs).toISOString() }),
+  };
+  expect(await readGap(system as never)).toEqual(matters ? gap : null);
 });

@@ -292,7 +292,7 @@ async function writeGap(system: SystemFolder, gap: ArchiveGap): Promise<void> {
 }
 
 /** The newest gap, unless a newer backup ends after it and so does not need that WAL. */
-async function readGap(system: SystemFolder): Promise<ArchiveGap | null> {
+export async function readGap(system: SystemFolder): Promise<ArchiveGap | null> {
   const text = await system.store.get(system.key(GAP_FILE));
   if (text === null) return null;
   const gap = decodeText(GAP, text, system.path(GAP_FILE));
