@@ -312,21 +312,24 @@ describeEngines(suiteVersions(15), (engine, version) => {
     expect(await ask('select count(*) from t')).toContain('(90)');
   });
 
-  it.runIf(!isCitus)("gives datanodes each client's application_name", async () => {
-    const sql = "select distinct current_setting('application_name') || left(name, 0) from t";
-    const names = ['billing', 'mail', 'Büro'];
-    const sessions = await Promise.all(
-      names.map((application_name) => shards.connect({ application_name })),
-    );
-    for (const session of [...sessions, ...sessions])
-      expect(await value(session, sql)).toBe(await value(session, 'show application_name'));
-    expect(await value(sessions[1]!, sql)).toBe('mail');
-    await sessions[0]!.query("set application_name = 'audit'");
-    expect(await value(sessions[0]!, `${sql} where id = 5`)).toBe('audit');
-    await sessions[0]!.query('reset application_name');
-    expect(await value(sessions[0]!, `${sql} where id = 5`)).toBe('billing');
-    await Promise.all(sessions.map((session) => session.end()));
-  });
+  it.runIf(!isCitus)(
+    "gives datanodes each client's application_name (only with the default engine)",
+    async () => {
+      const sql = "select distinct current_setting('application_name') || left(name, 0) from t";
+      const names = ['billing', 'mail', 'Büro'];
+      const sessions = await Promise.all(
+        names.map((application_name) => shards.connect({ application_name })),
+      );
+      for (const session of [...sessions, ...sessions])
+        expect(await value(session, sql)).toBe(await value(session, 'show application_name'));
+      expect(await value(sessions[1]!, sql)).toBe('mail');
+      await sessions[0]!.query("set application_name = 'audit'");
+      expect(await value(sessions[0]!, `${sql} where id = 5`)).toBe('audit');
+      await sessions[0]!.query('reset application_name');
+      expect(await value(sessions[0]!, `${sql} where id = 5`)).toBe('billing');
+      await Promise.all(sessions.map((session) => session.end()));
+    },
+  );
 
   it('leaves a slow datanode unchanged when the statement has failed on another', async () => {
     const session = await shards.connect({ application_name: 'without connections' });
