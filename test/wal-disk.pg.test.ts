@@ -162,7 +162,7 @@ describe.skipIf(whyNot !== null)(`on a shared volume${NOTE}`, () => {
   test('without the key, the WAL moves back', async () => {
     await apply('');
     expect((await writer.verify()).missing).toEqual([]);
-    expect(await readdir(root)).toEqual([]);
+    expect(await readdir(root, { recursive: true })).toEqual([]);
   });
 });
 

@@ -24,6 +24,7 @@ import { mountPoints } from '../../system/mounts.ts';
 import { withHeld } from '../../system/paths/held.ts';
 import { readdir, rmdir } from '../../system/paths/fs.ts';
 import { realpathOfWhatExists } from '../../system/reach.ts';
+import { RESERVE_FILE } from '../../system/reserve.ts';
 
 export const WAL_FILE = 'wal.json';
 
@@ -126,7 +127,18 @@ export async function removeWalFolder(folder: WalFolder | null | undefined): Pro
       const names = (await readdir(held)).filter((name) => name !== WAL_FILE);
       for (const name of [...names, WAL_FILE]) await removeTree(join(held, name));
     });
-  await rmdir(folder.path).catch(() => undefined);
+  await rmdir(folder.path)
+    .catch(() => removeWithReserve(folder.path))
+    .catch(() => undefined);
+}
+
+/** An agent that has just seen the mark may create its reserve once more, after the listing. */
+async function removeWithReserve(path: string): Promise<void> {
+  await withHeld(path, async (held) => {
+    if ((await readdir(held)).join('/') === RESERVE_FILE)
+      await removeTree(join(held, RESERVE_FILE));
+  });
+  await rmdir(path);
 }
 
 /** For a member's folder that is being deleted. A damaged record or disk must not prevent that. */

@@ -1,10 +1,19 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, expect, onTestFinished, test } from 'vitest';
 import { openAccount } from '../../system/account.ts';
+import { RESERVE_FILE } from '../../system/reserve.ts';
 import { temporaryFolder } from '../../system/testing/fixtures.ts';
-import { faultOf, raiseCounter, readPlace, writeCounter, writePlace } from './marks.ts';
+import {
+  faultOf,
+  raiseCounter,
+  readPlace,
+  removeWalFolder,
+  writeCounter,
+  writePlace,
+} from './marks.ts';
 import { moveWal, settleMove } from './move.ts';
 
 const account = openAccount(null);
@@ -78,4 +87,31 @@ test('only a crash between the two counters is no fault, and a fault stays', asy
   await writeCounter(folder, 1);
   await raiseCounter(dir);
   expect(await faultOf(folder, (await readPlace(dir))!.counter)).toBe('older');
+});
+
+test('a WAL folder is deleted even if the agent fills its reserve meanwhile', async () => {
+  const { dir, root } = member();
+  await moveWal(dir, account, { root, name: 'n1' });
+  const folder = (await readPlace(dir))!.folder!;
+  const filling = (async () => {
+    while ((await faultOf(folder, 0)) === null)
+      await writeFile(join(folder.path, RESERVE_FILE), '').catch(() => undefined);
+  })();
+  await Promise.all([filling, moveWal(dir, account, null)]);
+  expect(readdirSync(root)).toEqual([]);
+});
+
+test.each([
+  [[RESERVE_FILE], []],
+  [
+    [RESERVE_FILE, 'other'],
+    ['n1', 'n1/other', `n1/${RESERVE_FILE}`],
+  ],
+])('of a folder without its mark that has %j, %j remains', async (names, left) => {
+  const root = temporaryFolder(onTestFinished);
+  const path = join(root, 'n1');
+  mkdirSync(path);
+  for (const name of names) writeFileSync(join(path, name), '');
+  await removeWalFolder({ path, mount: '/' });
+  expect(readdirSync(root, { recursive: true }).sort()).toEqual(left);
 });
