@@ -133,13 +133,13 @@ test('a repository that is behind is passed over, and a delta restore from it lo
   signal(archiver, 'SIGCONT');
   await restorable(a, b);
 
+  // A stopped archiver has no error for 15 seconds, so the restore finds out only after it has
+  // stopped the primary.
   signal(archiver, 'SIGSTOP');
   await ask('insert into t values (3)');
   const delta = await cluster.cli('restore', '--in-place', '--delta', '--yes', '--repo', a);
   signal(archiver, 'SIGCONT');
-  // A stopped archiver has no error for 15 seconds, so the restore finds out only after it has
-  // stopped the primary. If the preparation takes longer, it refuses before that.
-  expect(delta.stderr).toMatch(/lacks WAL up to|could not be restored from/);
+  expect(delta.stderr).toContain('lacks WAL up to');
   await cluster.waitHealthy();
   expect(await ask('select count(*) from t')).toBe('3');
 }, 400_000);
