@@ -118,7 +118,10 @@ export async function raiseCounter(dir: string, reached?: string | null): Promis
   return null;
 }
 
-/** Deletes a folder only if it has its mark. That goes last, for the next attempt. */
+/**
+ * Deletes a folder only if it has its mark, or nothing but a reserve. The mark goes last, for the
+ * next attempt.
+ */
 export async function removeWalFolder(folder: WalFolder | null | undefined): Promise<void> {
   if (folder == null) return;
   if ((await readCounter(folder)) !== null)
