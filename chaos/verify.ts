@@ -46,21 +46,31 @@ interface Ending {
 
 export async function verify(ending: Ending): Promise<Verdict> {
   const { cluster, primary, histories } = ending;
-  const present = await on(primary, async (client) => {
-    const { rows } = await client.query<{ w: number; n: string }>(`select w, n from ${LOG_TABLE}`);
-    return new Set(rows.map(({ w, n }) => rowKey({ w, n: Number(n) })));
-  });
+  const present = await rowsOn(primary);
   const verdict = judge(cluster.topology, histories, present);
   verdict.failures.push(...(await differences(ending)));
+  const late = [...(await rowsOn(primary))].filter((row) => !present.has(row));
+  if (late.length > 0)
+    verdict.remarks.push(`committed after their clients had given up: ${late.join(', ')}`);
   return verdict;
 }
 
-/** Compares the tables of each replica, and the WAL of each logger, with those of the primary. */
+const rowsOn = (place: Place): Promise<Set<string>> =>
+  on(place, async (client) => {
+    const { rows } = await client.query<{ w: number; n: string }>(`select w, n from ${LOG_TABLE}`);
+    return new Set(rows.map(({ w, n }) => rowKey({ w, n: Number(n) })));
+  });
+
+/**
+ * Compares the tables of each replica, and the WAL of each logger, with those of the primary. The
+ * primary is read anew for each comparison: seconds after a partition, TCP can still deliver a
+ * statement whose client has given up.
+ */
 async function differences({ cluster, primary, places, from }: Ending): Promise<string[]> {
-  const wanted = await fingerprint(primary);
-  const failures = wanted.includes(` bank ${ACCOUNTS * BALANCE} `)
+  const first = await fingerprint(primary);
+  const failures = first.includes(` bank ${ACCOUNTS * BALANCE} `)
     ? []
-    : [`the sum of the bank is not ${ACCOUNTS * BALANCE}: ${wanted}`];
+    : [`the sum of the bank is not ${ACCOUNTS * BALANCE}: ${first}`];
   const { lsn, timeline } = await walEnd(primary);
   const data = (member: string): string => join(cluster.folderOf(member), 'storage', 'data');
   for (const member of Object.keys(cluster.topology.members)) {
@@ -71,7 +81,7 @@ async function differences({ cluster, primary, places, from }: Ending): Promise<
         const [original, copy] = [join(data(primary.name), 'pg_wal'), join(data(member), 'wal')];
         return walDifference(original, copy, { timeline, from, to: lsn });
       }
-      const found = await fingerprint(place);
+      const [wanted, found] = [await fingerprint(primary), await fingerprint(place)];
       return found === wanted ? null : `its tables have ${found} instead of ${wanted}`;
     });
     if (difference !== null) failures.push(`${member} differs from ${primary.name}: ${difference}`);
