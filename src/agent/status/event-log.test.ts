@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { beforeEach, expect, it, onTestFinished } from 'vitest';
 import type { EventDraft } from '../../system/event.ts';
 import { EventLog } from './event-log.ts';
-import { rethrow, temporaryFolder } from '../../system/testing/fixtures.ts';
+import { flushes, rethrow, temporaryFolder } from '../../system/testing/fixtures.ts';
 
 const draft = (message: string): EventDraft => ({ level: 'info', kind: 'member-joined', message });
 
@@ -32,6 +32,12 @@ it('adds the time, a sequence number and the host to an event', () => {
     message: 'n1 joined',
     operation: null,
   });
+});
+
+it('flushes the events, so that a power loss does not take those that led to it', async () => {
+  const log = open();
+  for (const message of ['one', 'two']) log.append(draft(message));
+  expect(await flushes(file, () => log.written())).toBe(true);
 });
 
 it('returns the events after a sequence number, up to a limit', () => {

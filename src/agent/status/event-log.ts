@@ -5,6 +5,7 @@
  */
 import { dirname } from 'node:path';
 import { appendFile, readFileSync, rename, stat } from '../../system/paths/fs.ts';
+import { withFile } from '../../system/durable.ts';
 import { errnoOf } from '../../system/errors.ts';
 import { Bell } from '../../system/lifecycle.ts';
 import {
@@ -114,6 +115,7 @@ export class EventLog {
     const line = `${JSON.stringify(event)}\n`;
     this.#written = this.#written
       .then(() => withReserve(dirname(this.#options.file), () => this.#write(line), 'minor'))
+      .then(() => (event.sequence === this.#sequence ? this.#flush() : undefined))
       .catch((error: unknown) => this.#options.onError(error, 'writing the event log'));
     this.#recent.push(event);
     if (this.#recent.length > RECENT) this.#recent.shift();
@@ -156,6 +158,11 @@ export class EventLog {
   /** Resolves when all events so far are in the file, or could not be written. */
   written(): Promise<void> {
     return this.#written;
+  }
+
+  /** The events before a power loss are those that explain it. A burst of them shares one flush. */
+  #flush(): Promise<void> {
+    return withFile(this.#options.file, 'r', (handle) => handle.sync());
   }
 
   async #write(line: string): Promise<void> {
