@@ -114,8 +114,8 @@ export class ModelAgent {
     this.#log = this.#newLog();
     this.raft = new RaftNode(world, host, clock, world.raftDisks.get(host)!, {
       learned: () => this.#learned(),
-      led: () => {
-        this.#decider.forget();
+      led: (leadership) => {
+        this.#decider.forget(leadership);
         this.#reporter.soon();
       },
     });

@@ -22,7 +22,7 @@ interface RaftListener {
   /** Called when this agent learns of newer committed documents. */
   learned: () => void;
   /** Called when the leader changes or becomes unknown. */
-  led: () => void;
+  led: (leadership: { self: boolean; term: number }) => void;
 }
 
 interface Position {
@@ -201,7 +201,7 @@ export class RaftNode {
     const leader = this.self() ? 'this agent, which decides' : this.leader;
     if (leader === this.#announced) return;
     this.#announced = leader;
-    this.#tell.led();
+    this.#tell.led({ self: this.self(), term: this.term });
   }
 
   #mandateEnd(): number {

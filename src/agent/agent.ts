@@ -662,7 +662,7 @@ export class Agent {
     );
     this.#leader = leader;
     this.#topology.update();
-    this.decider.forget();
+    this.decider.forget({ self, term });
     this.keeper.forget();
     this.changes.look();
     this.#life.run('telling of operations', async () => this.operations.look());

@@ -28,7 +28,7 @@ import { Bell, sleep, type Lifecycle } from '../../system/lifecycle.ts';
 import type { EventDraft } from '../../system/event.ts';
 import type { Log } from '../../system/log.ts';
 import { same } from '../../system/same.ts';
-import { groupKey, type StateStore } from '../../consensus/store.ts';
+import { groupKey, type Leadership, type StateStore } from '../../consensus/store.ts';
 import { leaveCluster } from '../../decide/group/leave.ts';
 import { withoutLostMachines, type Machines } from '../../decide/group/lost-machines.ts';
 import type { ReportRequest } from '../../contract/reports.ts';
@@ -122,6 +122,9 @@ export class Decider {
   readonly #settled = new Map<string, number>();
   /** When the leadership last changed. */
   #ledSince = -Infinity;
+  #leadership: Pick<Leadership, 'self' | 'term'> = { self: false, term: 0 };
+  /** See `DecisionInput`. */
+  readonly #silentBefore = new Map<string, number>();
   /** The newest report of each agent, by host. */
   readonly agents = new Map<string, Heard>();
 
@@ -174,7 +177,12 @@ export class Decider {
    * Called when the leadership changes: discards all reports from earlier terms, which may be out
    * of date.
    */
-  forget(): void {
+  forget(next: Pick<Leadership, 'self' | 'term'>): void {
+    if (next.term !== this.#leadership.term) this.#silentBefore.clear();
+    else if (this.#leadership.self)
+      for (const host of Object.keys(this.#options.view.cluster?.document.spec.hosts ?? {}))
+        this.#silentBefore.set(host, (this.#silentBefore.get(host) ?? 0) + this.silentMs(host));
+    this.#leadership = next;
     this.#ledSince = this.#options.clock.now();
     this.#seen.clear();
     this.#timers.clear();
@@ -190,6 +198,7 @@ export class Decider {
     const at = this.#options.clock.now();
     const last = this.agents.get(request.host);
     if (last !== undefined && isOvertaken(request, last, at)) return;
+    this.#silentBefore.delete(request.host);
     const sameProcess = last?.pid === request.pid && last.started === request.started;
     this.agents.set(request.host, {
       at,
@@ -465,6 +474,7 @@ export class Decider {
       now: this.#options.clock.now(),
       timers: this.#timers.get(group.name) ?? {},
       leaderFor: this.leaderFor,
+      silentBefore: this.#silentBefore,
       addresses,
       usage: this.#options.usage(group.name),
       archive: this.archive(group.name),

@@ -55,6 +55,11 @@ export interface DecisionInput {
    * granted may still be valid until this time exceeds the lease's duration.
    */
   leaderFor: number;
+  /**
+   * By host, for how many milliseconds its agent had been silent when the leader's mandate last
+   * lapsed, if the leader has been the same since and has not heard from it.
+   */
+  silentBefore?: ReadonlyMap<string, number>;
   /** Null if the group's volume has not been measured, or if its members can share nothing. */
   usage: GroupUsage | null;
   /** The members that leave the group with their machine, so that no agent deletes their files. */
@@ -137,6 +142,15 @@ export class Context {
   silence(member: string): number {
     const seen = this.input.seen[member];
     return seen === undefined ? this.input.leaderFor : this.input.now - seen.at;
+  }
+
+  /**
+   * Like silence(), but a lapse of the mandate only interrupts the count. On a busy machine such
+   * lapses come more often than a long timeout ends. It says nothing about a lease.
+   */
+  absence(member: string): number {
+    const host = this.record.members[member]?.host ?? '';
+    return this.silence(member) + (this.input.silentBefore?.get(host) ?? 0);
   }
 
   member(name: string): MemberRecord {

@@ -205,7 +205,7 @@ function awaitCopy(context: Context, { id }: Reinit, name: string): boolean {
   const member = context.member(name);
   const report = context.report(name);
   if (member.joined) return end(context, true, `${name} has been reinitialized`);
-  if (context.silence(name) > STEP_MS)
+  if (context.absence(name) > STEP_MS)
     return end(context, false, `the agent of ${member.host} does not report`);
   const failing = context.heldFor(`failing:${id}`, report?.error != null);
   if (failing <= FAILING_MS || report?.step !== null) return false;

@@ -145,7 +145,7 @@ function begin(context: Context, id: string, { member, source, timeline }: Wante
 
 const hasSwitchFailed = (context: Context, { step, member }: Restore): boolean =>
   step === 'switch' &&
-  (context.silence(member) > PATIENCE_MS || (context.report(member)?.failures ?? 0) > 0);
+  (context.absence(member) > PATIENCE_MS || (context.report(member)?.failures ?? 0) > 0);
 
 /** A switch that can't be completed gives way to a restore, a rollback, or another of its kind. */
 function admitAction(context: Context, action: RestoreAction): void {

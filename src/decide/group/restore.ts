@@ -118,7 +118,7 @@ export function preparationOf(context: Context, { id, member }: Restore): Member
 function whyHopeless(context: Context, restore: Restore): string | ErrorReport | null {
   const { member } = restore;
   if (!isMember(context, member)) return `${member} was removed`;
-  if (context.silence(member) > PATIENCE_MS)
+  if (context.absence(member) > PATIENCE_MS)
     return `the agent of ${context.member(member).host} does not report`;
   const own = context.report(member)?.error;
   // A folder without the member's marker can't be set aside.

@@ -28,7 +28,7 @@ export function whyUpgradeFails(
   if (source.kind !== 'upgrade') return null;
   if (context.record.primary !== member) return `${member} has ceased to be the primary`;
   if (step !== 'stop') return null;
-  if (context.silence(member) > Math.max(SILENT_MS, 2 * context.spec.electionTimeoutMs))
+  if (context.absence(member) > Math.max(SILENT_MS, 2 * context.spec.electionTimeoutMs))
     return `the agent of ${context.member(member).host} does not report`;
   const { reached, cleanStop } = context.report(member) ?? {};
   return reached === 'stop' && cleanStop === false ? `${member} did not shut down cleanly` : null;
