@@ -1,34 +1,23 @@
 /** The five deployments of the README, each from its example, and through a failover under a writer. */
-import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { whyNoNetworkVolumes } from '../src/volume/testing/network.ts';
 import { askMember } from './support/ask.ts';
-import { ROOT } from './support/built.ts';
 import { TestCluster } from './support/cluster.ts';
 import { targetsOf } from './support/connect.ts';
+import { EXAMPLES, upHealthy, whyNotExample } from './support/examples.ts';
 import { Writer } from './support/writer.ts';
 
 const WAIT = { timeout: 150_000, interval: 200 };
 
-const readme = await readFile(join(ROOT, 'README.md'), 'utf8');
-const examples = [...readme.matchAll(/^\|.*?\| \[(examples\/.+?)\]/gm)].map((found) => found[1]!);
-const noNetworkVolumes = await whyNoNetworkVolumes();
+test('the README has five', () => expect(EXAMPLES).toHaveLength(5));
 
-test('the README has five', () => expect(examples).toHaveLength(5));
-
-for (const example of examples) {
-  const whyNot = example.includes('network') ? noNetworkVolumes : null;
+for (const example of EXAMPLES) {
+  const whyNot = whyNotExample(example);
   const title = `${example} loses its primary's host, and no acknowledged commit`;
 
   test.skipIf(whyNot !== null)(`${title}${whyNot ? ` (skipped: ${whyNot})` : ''}`, async () => {
     const cluster = await TestCluster.open();
     onTestFinished(() => cluster.destroy());
-    const manifest = await readFile(join(ROOT, example), 'utf8');
-    // Other programs may have the example's ports.
-    const { groups } = await cluster.up(
-      manifest.replace('./shop-volume', cluster.volume).replaceAll(/, port: \d+/g, ''),
-    );
+    const { groups } = await upHealthy(cluster, example);
     const targets = targetsOf(await cluster.uri());
     const writer = await Writer.start({ targets: () => targets, pauseMs: 50, connectMs: 30_000 });
     onTestFinished(() => writer.stop());

@@ -7,6 +7,7 @@ import { sleep } from '../src/system/lifecycle.ts';
 import { childrenOf, commandOf } from '../src/system/proc.ts';
 import { statusAt } from './support/checks.ts';
 import { TestCluster } from './support/cluster.ts';
+import { expectStaysHealthy } from './support/examples.ts';
 import { connect, runAt } from './support/transfers.ts';
 
 let cluster: TestCluster;
@@ -35,9 +36,15 @@ test('`up` ends after the router and the backups have been checked, and the clus
   const [group] = first.groups;
   expect(group).toMatchObject({ state: 'healthy', backups: { errors: [] } });
   expect(group!.routers[0]).not.toHaveProperty('unchecked');
-  for (const end = performance.now() + 5_000; performance.now() < end; await sleep(100))
-    expect(await cluster.group()).toMatchObject({ state: 'healthy', reason: '' });
+  await expectStaysHealthy(cluster);
   expect((await cluster.events()).map(({ kind }) => kind)).not.toContain('backup-failed');
+});
+
+test('`restart` ends after a login through the router to the new server', async () => {
+  const { status } = await cluster.must<{ status: StatusDocument }>('restart', 'n1');
+  expect(status.groups[0]).toMatchObject({ state: 'healthy', reason: '' });
+  expect(JSON.stringify(status)).not.toContain('unchecked');
+  await expectStaysHealthy(cluster);
 });
 
 test('a lock in the database postgres is named, fails no check, and costs few connections', async () => {

@@ -299,7 +299,7 @@ export class Agent {
       superseded: () => this.#gate.superseded() || (!current() && view.lockOut !== null),
       placed: () => this.#addresses.placed(),
     });
-    this.services = servicesOf(common, this);
+    this.services = servicesOf({ ...common, onNews: () => this.#reporter.soon() }, this);
     this.tlsReload = new TlsReload(this.members, this.services);
     this.decider = new Decider({
       store,
@@ -314,9 +314,7 @@ export class Agent {
       onStopping: () => this.#bulletin.due.ring(),
       onReports: () => {
         this.primaries.look();
-        this.#bulletin.hurryForReplicas(
-          (group, name) => this.decider.seen(group)[name]?.report.state,
-        );
+        this.#bulletin.hurryForMembers((group, name) => this.decider.seen(group)[name]?.report);
       },
       isHeld: (group) => view.obstacle(group) !== null,
       tell,
@@ -342,6 +340,7 @@ export class Agent {
       onNews: () => {
         this.#topology.update();
         this.monitor.look();
+        for (const router of this.services.routers.runners()) router.noteStatus();
       },
     });
   }

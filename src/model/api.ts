@@ -142,7 +142,7 @@ const routerStatus = object({
   pid: numberOrNull,
   /** Why clients can't connect to the router; null if they can. */
   error: errorOrNull,
-  /** Present until its agent's first login through it has passed or failed. */
+  /** Present until a login through this process, to the present primary, has passed or failed. */
   unchecked: flag,
   lockedRoles: optional(
     described(list(lockedRole), 'the first 20 roles that a PgBouncer has locked; absent if none'),
@@ -196,6 +196,8 @@ const memberStatus = object({
   crash: optional(described(crash, 'the last crash of its server since its agent has started')),
   /** Present until the running server has carried out a requested reload. */
   reloading: flag,
+  /** Present until a login like a client's has passed or been refused, after a start or promotion. */
+  unchecked: flag,
   /** Null if the server does not answer, and for a logger. */
   release: described(
     nullable(release),

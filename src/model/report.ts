@@ -360,6 +360,8 @@ export const routerReport = object({
   error: errorOrNull,
   /** Present while the first login through a new process has neither passed nor failed. */
   unchecked: flag,
+  /** The tenure of the primary in which the last login ran. Absent with an error of another kind. */
+  tenure: optional(text),
   lockedRoles: optional(list(lockedRole)),
 });
 export type RouterReport = TypeOf<typeof routerReport>;

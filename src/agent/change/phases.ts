@@ -2,7 +2,7 @@
  * The phases of a change. Each looks at the cluster as it is now and does what is missing, so a new
  * leading agent simply repeats the phase that is stored.
  */
-import { isBroken, missing, unreadBackups } from '../../decide/cluster/health.ts';
+import { isBroken, missing, pendingLogins, unreadBackups } from '../../decide/cluster/health.ts';
 import { gtmsOf } from '../../decide/cluster/shards.ts';
 import { groupTls, remoteTlsOf } from '../../engine/server-tls.ts';
 import { isAway } from '../../engine/sql.ts';
@@ -233,14 +233,6 @@ function lateRouters({ decider, view }: ChangeNeeds, { groups }: StatusDocument)
   );
 }
 
-/** Such a member counts as healthy, but its agent may be about to find that it refuses clients. */
-const uncheckedMembers = ({ decider }: ChangeNeeds, { groups }: StatusDocument): string[] =>
-  groups.flatMap(({ name: group }) =>
-    Object.entries(decider.seen(group)).flatMap(([name, { report }]) =>
-      report?.unchecked ? `no login to ${name} has passed yet` : [],
-    ),
-  );
-
 async function verify(attempt: Attempt): Promise<ChangeDocument | Waiting> {
   const { agent, document } = attempt;
   const status = await currentStatus(agent);
@@ -255,7 +247,7 @@ async function verify(attempt: Attempt): Promise<ChangeDocument | Waiting> {
     status.agents.filter(({ host }) => Object.hasOwn(specOf(agent).hosts, host)),
   );
   late.push(...lateMembers(status.groups), ...unreadBackups(status, specOf(agent)));
-  late.push(...uncheckedMembers(agent, status));
+  late.push(...pendingLogins(status));
   if (late.length > 0 && attempt.waitedMs < VOTES_MS) return { waiting: late, stuck: false };
   const running = document.running!;
   const hosts = running.requests.flatMap(({ unchecked = [] }) => unchecked);

@@ -171,7 +171,8 @@ export const servicesOf = (
     tell,
     log,
     status,
-  }: HostOptions & Pick<BackupRunnerOptions, 'status'>,
+    onNews,
+  }: HostOptions & Pick<BackupRunnerOptions, 'status'> & { onNews: () => void },
   agent: Needs<'call'> &
     BranchNeeds &
     ConsoleNeeds & { operations: Pick<BackupRunnerOptions, 'announce'> },
@@ -286,7 +287,11 @@ export const servicesOf = (
         group,
         host,
         address: () => view.cluster?.document.spec.hosts[host]?.address,
-        tenure: () => tenureOf(view.groups.get(group.split('.')[0]!)?.record, status()),
+        tenure: () => {
+          const own = status()?.groups.find(({ name }) => name === group.split('.')[0]);
+          return own && tenureOf(own);
+        },
+        onNews,
         dir,
         feed: feedFolder(home, cluster, host),
         account,

@@ -4,6 +4,7 @@
  * files in the data directories of its members. None of this passes through WAL.
  */
 import type { StatusDocument } from '../../model/api.ts';
+import type { MemberReport } from '../../model/report.ts';
 import type { HostMembers } from '../host/members.ts';
 import type { Account } from '../../system/account.ts';
 import { ViewsFeed } from '../../members/postgres/views/feed.ts';
@@ -71,13 +72,19 @@ export class Bulletin {
 
   /**
    * A group is healthy as soon as its replicas stream, but the routers send all reads to the
-   * primary until the status has told them so.
+   * primary until the status has told them so. The logins through the routers that a new primary
+   * needs for its health also begin only then.
    */
-  hurryForReplicas(reportedState: (group: string, member: string) => string | undefined): void {
+  hurryForMembers(
+    reportOf: (group: string, member: string) => Pick<MemberReport, 'state' | 'pid'> | undefined,
+  ): void {
     for (const group of this.newest?.groups ?? [])
-      for (const { name, state } of group.members)
-        if (!READABLE_STATES.has(state) && reportedState(group.name, name) === 'streaming')
-          this.due.ring();
+      for (const { name, state, pid } of group.members) {
+        const now = reportOf(group.name, name);
+        if (now?.state === 'streaming' && !READABLE_STATES.has(state)) this.due.ring();
+        const isShown = state === 'unknown' || (state === 'running' && pid === now?.pid);
+        if (now?.state === 'running' && !isShown) this.due.ring();
+      }
   }
 
   /** `newest`, with the time since it has arrived. */

@@ -4,6 +4,7 @@ import { sharingReasons } from '../../decide/group/sharing.ts';
 import type { ClusterDocument } from '../../model/api.ts';
 import { ROUTER } from '../../manifest/defaults.ts';
 import type { ArchiveReport, RouterReport } from '../../model/report.ts';
+import { tenureOf } from '../../members/router/tenure.ts';
 import { statusOf } from './status.ts';
 import type { StatusInput } from './input.ts';
 import { clusterSpec } from '../../decide/cluster/testing/specs.ts';
@@ -73,6 +74,13 @@ describe('the status of a group', () => {
       'degraded',
       'nothing is known about the router on h1: the agent of h1 has not reported on it yet',
     ]);
+
+    const before = tenureOf(withRouters({}));
+    expect(withRouters({ tenure: before }).state).toBe('healthy');
+    scene.report('n1', { pid: 4711 });
+    for (const error of [null, { code: 'timed-out', message: 'no answer' } as const])
+      expect(withRouters({ tenure: before, error }).reasons![0]!.code).toBe('router-unknown');
+    expect(withRouters({ tenure: tenureOf(withRouters({})) }).state).toBe('healthy');
   });
 
   it('drops the complaint about a former upstream', () => {

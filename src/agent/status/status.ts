@@ -45,6 +45,7 @@ import { healthOf, reason } from '../../model/health.ts';
 import { lostReason } from '../../model/lock-out.ts';
 import { judgeGroup } from '../../decide/health/group.ts';
 import { unreachedIn } from '../../members/postgres/reach.ts';
+import { tenureOf } from '../../members/router/tenure.ts';
 import { wrongClock } from '../../decide/health/clocks.ts';
 import { lockReasons } from '../../decide/health/locks.ts';
 import { slotsOf, waitingConsumers } from '../../decide/health/slots.ts';
@@ -141,7 +142,9 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
   const several = repositories.length > 1 && { repositories };
   // A router needs pgorbit's roles and views, which the copy of a foreign server lacks.
   const { routers = [], pgbouncers = [] } =
-    (input.adoption?.phase ?? 'promoting') === 'promoting' ? routersOf(input, spec, record) : {};
+    (input.adoption?.phase ?? 'promoting') === 'promoting'
+      ? routersOf(input, spec, record, members)
+      : {};
   const [pgbouncer] = byPreference(pgbouncers);
   const found = judgeGroup({
     spec,
@@ -274,6 +277,7 @@ function memberStatus(
     pendingRestart: report?.pendingRestart ?? [],
     ...(report?.derivedSettings && { derivedSettings: report.derivedSettings }),
     ...((report?.reloads ?? Infinity) < member.reloads && { reloading: true }),
+    ...(report?.unchecked && { unchecked: true }),
     release: report?.release ?? null,
     problems: [...(report?.problems ?? []), ...damageProblems(record, member)],
     error: isPast ? null : (report?.error ?? null),
@@ -312,8 +316,10 @@ function routersOf(
   { document, router, agents }: StatusInput,
   group: GroupSpec,
   record: GroupRecord | null,
+  members: MemberStatus[],
 ): Partial<Pick<GroupStatus, 'routers' | 'pgbouncers'>> {
   if (document === null) return {};
+  const tenure = tenureOf({ term: record?.term ?? 0, members });
   const stateOf = (id: string, host: string, ports: RouterStatus['ports']): RouterStatus => {
     const report = router?.(id, host);
     const closed = Object.values(ports).find(
@@ -324,12 +330,13 @@ function routersOf(
         ? null
         : { code: 'operation-failed', message: `it does not listen on port ${closed} yet` };
     const { address } = document.spec.hosts[host]!;
+    const isUnchecked = report?.unchecked === true || (report?.tenure ?? tenure) !== tenure;
     return {
       host,
       address,
       pid: report?.pid ?? null,
       error: report?.error ?? late,
-      ...(report?.unchecked && { unchecked: true as const }),
+      ...(isUnchecked && { unchecked: true as const }),
       ports,
       ...healthUrl(document.spec, host, ports.rw),
       ...(report?.lockedRoles && { lockedRoles: report.lockedRoles }),

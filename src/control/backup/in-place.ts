@@ -10,7 +10,7 @@ import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
 import { requireRelease } from '../../contract/release.ts';
 import { type Cluster, withCluster } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
-import { waitFor } from '../observe/wait.ts';
+import { checkedStatus, waitFor } from '../observe/wait.ts';
 import { awaitedAfterSwitch, followSwitch } from '../operate/switch-data.ts';
 import { placeOf } from '../../jobs/repository.ts';
 import type { StoredOptions } from '../../jobs/stored.ts';
@@ -147,9 +147,10 @@ async function carryOut(
   };
   progress.step('start the primary, and copy the other members');
   progress.background = `The data are restored. The members of group ${group} are copied without this command: \`pgorbit status\` shows them.`;
-  const status = await waitFor(control, cluster, deadline, `for group ${group}`, (now) =>
+  await waitFor(control, cluster, deadline, `for group ${group}`, (now) =>
     awaitedAfterSwitch(groupIn(now)),
   );
+  const status = await checkedStatus(control, cluster);
   progress.done();
   progress.background = undefined;
   return { group: groupIn(status), prepared, status };

@@ -3,11 +3,18 @@ import { isSilence } from '../../common/rpc/silence.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import type { Cluster } from '../../common/client/cluster.ts';
-import type { Control, Deadline } from '../../common/control.ts';
+import { Interrupted, type Control, type Deadline } from '../../common/control.ts';
 import { EventReader } from './events.ts';
 import { heldBack } from '../../decide/cluster/maintenance.ts';
-import { complaints, lastingError, missing } from '../../decide/cluster/health.ts';
+import {
+  complaints,
+  lastingError,
+  mayReconnect,
+  missing,
+  pendingLogins,
+} from '../../decide/cluster/health.ts';
 import type { OrbitEvent } from '../../system/event.ts';
+import { sleep } from '../../system/lifecycle.ts';
 
 /** How often the status is polled. An agent answers within a few milliseconds. */
 const POLL_MS = 200;
@@ -15,6 +22,10 @@ const POLL_MS = 200;
 const HELD_BACK_MS = 10_000;
 /** An error whose cause has just been removed is reported until the agent's next attempt. */
 const LASTING_MS = 20_000;
+/** How long a command waits for the agents' first logins. Each has a timeout of a few seconds. */
+const LOGINS_MS = 30_000;
+/** How long it waits for members and archivers to stream again. They may have a lasting fault. */
+const RECONNECT_MS = 5_000;
 /** The events that say the same as the result of their operation. */
 const NEW_PRIMARY: ReadonlySet<string> = new Set(['promoted', 'switchover-done', 'promote-done']);
 
@@ -40,6 +51,27 @@ export function waitHealthy(
       .map(({ host }) => `the agent of ${host} does not report`),
   ];
   return waitFor(control, cluster, deadline, what, unlessHeldBack(missingIn));
+}
+
+/**
+ * The status with which a command ends that has started, promoted or restored a server. It waits
+ * for the agents' logins in the new state, since only they show whether clients can connect. The
+ * command's work is done by then, so a login that stays without a result only causes a warning.
+ */
+export async function checkedStatus(control: Control, cluster: Cluster): Promise<StatusDocument> {
+  const began = performance.now();
+  for (;;) {
+    const status = await cluster.status();
+    const waitedMs = performance.now() - began;
+    const pending = pendingLogins(status);
+    const timeoutMs = pending.length > 0 ? LOGINS_MS : mayReconnect(status) ? RECONNECT_MS : 0;
+    if (waitedMs >= Math.min(timeoutMs, control.timeoutMs ?? Infinity)) {
+      for (const one of pending) control.progress.warn(one);
+      return status;
+    }
+    await sleep(POLL_MS, control.signal);
+    if (control.signal.aborted) throw new Interrupted();
+  }
 }
 
 type MissingIn = (status: StatusDocument) => string[] | Promise<string[]>;

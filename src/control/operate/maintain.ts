@@ -7,7 +7,7 @@ import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { type Cluster, withCluster } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import { awaitReclones } from '../observe/reclones.ts';
-import { waitFor } from '../observe/wait.ts';
+import { checkedStatus, waitFor } from '../observe/wait.ts';
 
 /** A shutdown checkpoint or a crash recovery takes minutes on a slow disk. */
 const DEFAULT_TIMEOUT_MS = 300_000;
@@ -104,7 +104,7 @@ export function start(control: Control, wanted: string): Promise<Maintained> {
     await cluster.call('POST /v1/member/start', which, { signal });
     progress.background = `${name} is started without this command: \`pgorbit status\` shows it.`;
     let last = { state: '', since: 0 };
-    const status = await until(control, cluster, `for ${name} to start`, (now) => {
+    await until(control, cluster, `for ${name} to start`, (now) => {
       const { group, member } = find(now);
       const { state, host, step, error } = member;
       if (member.stoppedSince !== undefined) throw overridden('stop');
@@ -121,6 +121,7 @@ export function start(control: Control, wanted: string): Promise<Maintained> {
         hint: error?.hint ?? `see \`pgorbit status\` and \`pgorbit logs ${wanted}\``,
       });
     });
+    const status = await checkedStatus(control, cluster);
     const works = isUp(find(status).member);
     return { message: `${name} is running${works ? '' : ', but does not stream yet'}`, status };
   });

@@ -31,7 +31,7 @@ import { readApplied } from '../../common/client/admin.ts';
 import { bySocket, fetchLogins } from '../../common/client/access.ts';
 import { awaitReclones } from '../observe/reclones.ts';
 import { awaitReconnects } from '../observe/reconnects.ts';
-import { waitFor } from '../observe/wait.ts';
+import { checkedStatus, waitFor } from '../observe/wait.ts';
 import { awaitedAfterSwitch, followSwitch } from './switch-data.ts';
 import { COPY_TIMEOUT_MS } from '../observe/follow.ts';
 
@@ -314,23 +314,18 @@ async function awaitRest(
   progress.step('wait for the members, the statistics and the archive');
   progress.background =
     'The rest continues without this command. Run it again to have your manifest file changed.';
-  const status = await waitFor(
-    control,
-    cluster,
-    deadline,
-    'for the cluster',
-    async ({ groups }) => {
-      const { version } = (await cluster.document()).spec.engine;
-      const majors = groups.map(({ major }) => major);
-      return [
-        ...groups.flatMap(awaitedAfterSwitch),
-        ...groups.flatMap(({ upgrade }) =>
-          upgrade?.unfinished ? upgrade.doing || 'the statistics' : [],
-        ),
-        ...(manifestLags(version, majors, hasUpgraded) ? ['the manifest'] : []),
-      ];
-    },
-  );
+  await waitFor(control, cluster, deadline, 'for the cluster', async ({ groups }) => {
+    const { version } = (await cluster.document()).spec.engine;
+    const majors = groups.map(({ major }) => major);
+    return [
+      ...groups.flatMap(awaitedAfterSwitch),
+      ...groups.flatMap(({ upgrade }) =>
+        upgrade?.unfinished ? upgrade.doing || 'the statistics' : [],
+      ),
+      ...(manifestLags(version, majors, hasUpgraded) ? ['the manifest'] : []),
+    ];
+  });
+  const status = await checkedStatus(control, cluster);
   for (const { upgrade } of status.groups)
     for (const left of upgrade?.left ?? []) progress.warn(left);
   await withLockWhenFree(control, cluster.name, 'upgrade', deadline, async () => {

@@ -11,6 +11,7 @@ import { type Control, Deadline } from '../../common/control.ts';
 import { chooseMember, groupAmong } from '../../decide/cluster/names.ts';
 import { Follower, seenIn } from '../observe/follow.ts';
 import { awaitReclones } from '../observe/reclones.ts';
+import { checkedStatus } from '../observe/wait.ts';
 
 /**
  * A switchover may have to wait for the checkpoint of a large primary, and a restart for every
@@ -152,8 +153,10 @@ export async function operate(
     }
     progress.step(step);
     const message = await runOperation(control, cluster, request, new Deadline(control, timeoutMs));
+    const status = await (request.kind === 'reload'
+      ? cluster.status()
+      : checkedStatus(control, cluster));
     progress.done();
-    const status = await cluster.status();
     return {
       operation: request.kind,
       group: request.group,

@@ -12,7 +12,7 @@ import { withCluster } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import { runOperation } from './operate.ts';
 import { awaitReconnects } from '../observe/reconnects.ts';
-import { waitFor } from '../observe/wait.ts';
+import { checkedStatus, waitFor } from '../observe/wait.ts';
 import { requireRelease } from '../../contract/release.ts';
 
 /** Enough for every member to write a checkpoint, stop, and replay what it missed. */
@@ -82,7 +82,7 @@ export function upgrade(
         })),
       );
     }
-    const status = await cluster.status();
+    const status = await checkedStatus(control, cluster);
     const running = status.groups
       .filter(({ name }) => chosen.includes(name))
       .flatMap((one) => one.members.flatMap(({ release }) => release?.runs ?? []));

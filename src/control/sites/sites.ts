@@ -14,7 +14,7 @@ import {
 } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import { awaitReclones } from '../observe/reclones.ts';
-import { waitFor } from '../observe/wait.ts';
+import { checkedStatus, waitFor } from '../observe/wait.ts';
 
 /** Allows for the shutdown checkpoints of the old primaries and for the promotions. */
 const SWITCHOVER_MS = 300_000;
@@ -38,13 +38,14 @@ export function switchSites(control: Control, to: string | null): Promise<Switch
     progress.background =
       'The sites continue in the background: `pgorbit status` on either side shows how far they are.';
     progress.step(`make ${answer.to} the primary site`);
-    const status = await waitFor(
+    await waitFor(
       control,
       cluster,
       new Deadline(control, SWITCHOVER_MS),
       `for ${answer.to} to be the primary site`,
       (seen) => missingForSwitchover(cluster, seen, answer.to, before),
     );
+    const status = await checkedStatus(control, cluster);
     progress.done();
     const site = siteOf(status);
     return { primary: answer.to, epoch: site.epoch, status };
@@ -142,13 +143,14 @@ export function promoteSite(control: Control, force: boolean): Promise<PromotedS
         `make sure that nothing writes to ${before.peer.cluster} until it answers again: its transactions that ${cluster.name} lacks are then discarded`,
       );
     progress.step(`make ${cluster.name} the primary site`);
-    const status = await waitFor(
+    await waitFor(
       control,
       cluster,
       new Deadline(control, PROMOTE_MS),
       `for ${cluster.name} to accept writes`,
       (seen) => withoutPrimary(seen).map((group) => `group ${group.name}: ${group.reason}`),
     );
+    const status = await checkedStatus(control, cluster);
     progress.done();
     // The new timeline begins exactly where the promoted member's WAL ended.
     for (const { name, timeline } of siteOf(status).groups) {

@@ -101,6 +101,23 @@ export function unreadBackups(status: StatusDocument, spec: ClusterSpec): string
   });
 }
 
+/** Lists the members and routers whose first login in their present state has no result yet. */
+export const pendingLogins = ({ groups }: Pick<StatusDocument, 'groups'>): string[] =>
+  groups.flatMap((group) => [
+    ...group.members.flatMap(({ name, unchecked }) =>
+      unchecked ? `no login to ${name} has passed yet` : [],
+    ),
+    ...proxiesOf(group).flatMap(({ name = 'the router', host, unchecked }) =>
+      unchecked ? `no login through ${name} on ${host} has passed yet` : [],
+    ),
+  ]);
+
+/** Whether a member or an archiver does not stream, as just after a start of the primary. */
+export const mayReconnect = ({ groups }: StatusDocument): boolean =>
+  groups
+    .flatMap((group) => groupReasons(group))
+    .some(({ code }) => ['member-not-streaming', 'no-quorum', 'archive-failing'].includes(code));
+
 /** The state of the whole cluster, in a word. */
 export function overallState(status: StatusDocument): GroupStatus['state'] | 'not set up yet' {
   if (status.groups.length === 0) return 'not set up yet';

@@ -259,7 +259,7 @@ function troubles(look: Look, record: GroupRecord): Reason[] {
     routers
       .filter(({ pid, error, unchecked }) => pid === null || error !== null || unchecked)
       .map(({ name = '', host, error, unchecked }) =>
-        error === null && (unchecked || !look.isHeard(host))
+        unchecked || (error === null && !look.isHeard(host))
           ? reason('router-unknown', host, { name, agent: agentOf(look, host).agent })
           : reason('router-closed', host, { name, error: error?.message ?? '' }),
       ),

@@ -32,4 +32,8 @@ test('a server is unchecked until a login that began after its start has passed'
 
   password = 'prober';
   await expect.poll(() => clients.look(false) ?? clients.isUnchecked).toBe(false);
+
+  clients.promoted();
+  expect(clients.isUnchecked).toBe(true);
+  await expect.poll(() => clients.look(false) ?? clients.isUnchecked).toBe(false);
 });

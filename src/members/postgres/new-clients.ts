@@ -30,12 +30,12 @@ export class NewClients {
   #refusal: Refusal | null = null;
   /** When the message of the refusal last changed. */
   #refusedAt = 0;
-  /** How many servers have been started or adopted. */
+  /** How often a server has been started, adopted or promoted. */
   #servers = 0;
-  /** The number of the last server on which a login has passed. */
+  /** The value of `#servers` when the last login that has passed began. */
   #passedOn = -1;
 
-  /** @param changed is called when new clients are refused, and when they no longer are */
+  /** @param changed is called after the first pass, when new clients are refused, and when that ends */
   constructor(connect: Connect, clock: Clock, changed: () => void) {
     this.#connect = connect;
     this.#clock = clock;
@@ -49,8 +49,13 @@ export class NewClients {
 
   /** Called when a new server process has been started or adopted. */
   started(): void {
-    this.#servers += 1;
+    this.promoted();
     this.#refusal = null;
+  }
+
+  /** An earlier pass counts no more. A refusal stays, or write checks would pass for a moment. */
+  promoted(): void {
+    this.#servers += 1;
     this.#askedAt = -Infinity;
   }
 
@@ -74,6 +79,7 @@ export class NewClients {
   async #ask(): Promise<void> {
     const before = this.#refusal;
     const server = this.#servers;
+    const wasUnchecked = this.isUnchecked;
     let refusal = before ?? (await this.#attempt());
     if (refusal !== null && before === null) await sleep(AGAIN_MS, undefined, this.#clock);
     if (refusal !== null) refusal = await this.#askAgain(refusal);
@@ -85,7 +91,8 @@ export class NewClients {
     if (refusal === TIMED_OUT && this.#clock.now() - this.#refusedAt >= STALL_TIMEOUT_MS)
       refusal = { ...refusal, stops: 'writes' };
     this.#refusal = refusal;
-    if (isNew || refusal?.stops !== before?.stops) this.#changed();
+    if (isNew || refusal?.stops !== before?.stops || wasUnchecked !== this.isUnchecked)
+      this.#changed();
   }
 
   /** A setting, a login trigger or a lock in the database postgres keeps nobody out of the others. */

@@ -26,6 +26,7 @@ export class ProblemList {
   readonly #clock: Clock;
   #events = new ProblemEvents();
   #present: MemberProblem[] = [];
+  #wasInRecovery = false;
   /** What the start of the server has shown. It is reported until the first look(). */
   #initial: MemberProblem[] | null = null;
 
@@ -75,6 +76,8 @@ export class ProblemList {
   ): Events {
     this.#initial = null;
     const { member, quorum, observation, inForce, refused, limits } = looked;
+    if (this.#wasInRecovery && !observation.inRecovery) this.#newClients.promoted();
+    this.#wasInRecovery = observation.inRecovery;
     const found = findProblems({
       member,
       quorum,

@@ -28,6 +28,7 @@ async function start(
     group: 'main',
     host: 'h1',
     tenure,
+    onNews: () => undefined,
     tell: () => undefined,
     log: silentLog(),
   });
@@ -81,4 +82,10 @@ test('only a login that began under the present primary counts', async () => {
   servers.push(server);
   feed.update();
   await expect.poll(() => working(runner)).not.toBeNull();
+  expect(runner.report()!.tenure).toBe(String(term));
+
+  term += 1;
+  runner.noteStatus();
+  expect(runner.report()!.tenure).toBe(String(term - 1));
+  await expect.poll(() => runner.report()!.tenure).toBe(String(term));
 });

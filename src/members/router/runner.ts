@@ -52,8 +52,10 @@ export interface RouterRunnerOptions extends RouterPlace {
   host: string;
   /** The host's address in the manifest, for which the router has its certificate. */
   address?: () => string | undefined;
-  /** Differs after each start, promotion and restore of the group's primary. */
-  tenure: () => string;
+  /** See tenureOf(). Undefined until the agent has a status. */
+  tenure: () => string | undefined;
+  /** Called when a login that has passed changes the report. */
+  onNews: () => void;
   tell: (event: EventDraft) => void;
   log: Log;
 }
@@ -93,6 +95,8 @@ export class RouterRunner {
   #error: ErrorReport | null = null;
   /** The last process through which a login has passed. */
   #checked: Companion | null = null;
+  /** The tenure in which the last login ran; undefined if a later error has another cause. */
+  #tenure: string | undefined;
   /** Whether nothing of a router is left here, and none is wanted. */
   #gone = false;
   #restarts = false;
@@ -123,6 +127,11 @@ export class RouterRunner {
     this.#bell.ring();
   }
 
+  /** Called when the agent has a new status. Repeats a login that belongs to an earlier tenure. */
+  noteStatus(): void {
+    if (this.#error === null && this.#tenure !== this.#options.tenure()) this.#bell.ring();
+  }
+
   /** Has the next round stop the process, and start another one at once. */
   restart(): void {
     this.#restarts = true;
@@ -144,6 +153,7 @@ export class RouterRunner {
   /** Lets the router's transactions end, after which it exits. The Lifecycle must have ended. */
   async drain(timeoutMs: number, signal: AbortSignal): Promise<void> {
     this.#error = { code: 'operation-failed', message: 'its host is stopping' };
+    this.#tenure = undefined;
     if (this.#own.process !== null) await drainRouter(this.#own.process, timeoutMs, signal);
   }
 
@@ -169,6 +179,7 @@ export class RouterRunner {
       revision: this.#revision,
       error: this.#error,
       ...unchecked,
+      ...(this.#tenure !== undefined && { tenure: this.#tenure }),
       ...(lockedRoles && { lockedRoles }),
     };
   }
@@ -266,9 +277,11 @@ export class RouterRunner {
     // The result says nothing about another process or primary, so the login is repeated at once.
     if (process !== this.#own.process || tenure !== this.#options.tenure())
       return this.#bell.ring();
+    const before = this.report();
     // Not earlier: a router that keeps logins waiting would look healthy during each attempt.
-    this.#error = failure;
+    [this.#error, this.#tenure] = [failure, tenure];
     if (failure === null) this.#checked = process;
+    if (failure === null && !isDeepStrictEqual(before, this.report())) this.#options.onNews();
   }
 
   /** PgBouncer completes a login without a server, so the check needs a query. */
@@ -320,7 +333,7 @@ export class RouterRunner {
   #failed(error: unknown): void {
     const { group, host, tell, log } = this.#options;
     log.warn({ err: error }, 'the router does not run');
-    this.#error = toReport(error);
+    [this.#error, this.#tenure] = [toReport(error), undefined];
     this.#own.delay();
     // Report only the second failure: after a single one, the automatic restart is enough.
     if (this.#own.failures === 2)

@@ -1,12 +1,11 @@
 /** Tells apart the times for which the result of a login through a router holds. Pure. */
-import type { StatusDocument } from '../../model/api.ts';
-import type { GroupRecord } from '../../model/record.ts';
+import type { GroupStatus } from '../../model/api.ts';
 
-/** A text that changes when the group's primary is started, promoted or restored, or gets ready. */
-export function tenureOf(record: GroupRecord | undefined, status: StatusDocument | null): string {
-  const primary = status?.groups
-    .find(({ name }) => name === record?.group)
-    ?.members.find(({ name }) => name === record?.primary);
-  const isRunning = primary?.state === 'running';
-  return [record?.term, record?.restores, record?.primary, primary?.pid, isRunning].join();
+/**
+ * A text that changes when the group's primary is started, promoted or restored, crashes, or gets
+ * ready. The leading agent compares its own with that of a router's last login.
+ */
+export function tenureOf({ term, members }: Pick<GroupStatus, 'term' | 'members'>): string {
+  const primary = members.find(({ role, state }) => role === 'primary' && state === 'running');
+  return [term, primary?.name, primary?.pid, primary?.crash?.time].join();
 }
