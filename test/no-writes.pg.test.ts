@@ -114,6 +114,24 @@ describe('a quorum group', () => {
     await expect.poll(checks).toEqual(PASSING);
   });
 
+  test('counts ALTER ROLE ALL like the setting of the server, which it overrides', async () => {
+    const checks = await checksOf('n1');
+    const alter = (how: string) =>
+      askMember(cluster, `begin read write; alter role all ${how}; commit`);
+    await alter('set default_transaction_read_only = yes');
+    await expect.poll(firstReason).toMatchObject(refusal('read-only'));
+    await expect.poll(checks).toEqual(NO_WRITES);
+    const { problems } = await cluster.member('n1');
+    expect(problems).toMatchObject([{ hint: expect.stringContaining('alter role all reset') }]);
+    await alter('set default_transaction_read_only = off');
+    await cluster.must('set', 'default_transaction_read_only=on');
+    await expect.poll(checks).toEqual(PASSING);
+    await alter('reset default_transaction_read_only');
+    await expect.poll(checks).toEqual(NO_WRITES);
+    await cluster.must('set', 'default_transaction_read_only=off');
+    await expect.poll(checks).toEqual(PASSING);
+  });
+
   test('replaces a primary that refuses every login once a replica accepts them', async () => {
     const checks = await checksOf('n1');
     await expect.poll(checks).toEqual(PASSING);

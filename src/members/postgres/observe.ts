@@ -204,8 +204,8 @@ export interface ForeignSetting {
 }
 
 /**
- * The query for InForce. `readOnly` comes from the configuration files, because the agent's own
- * session sets default_transaction_read_only (see SqlSession). pg_file_settings reports the same
+ * The query for InForce. `readOnly` comes from ALTER ROLE ALL or else from the configuration files,
+ * because the agent's own session sets default_transaction_read_only. pg_file_settings reports the same
  * error for a new value that needs a restart and for one that can't be read. Only the former makes
  * the setting pending, and `files` has to be read first for that. A row without a file describes a
  * setting that was removed from the files and keeps its value until the restart. pg_settings does
@@ -232,7 +232,10 @@ select
   case when pg_is_in_recovery() then '[]' else
     (select coalesce(json_agg(json_build_object('role', a.rolname, 'database', d.datname, 'settings', s.setconfig) order by a.rolname, d.datname), '[]')
      from pg_db_role_setting s left join pg_roles a on a.oid = s.setrole left join pg_database d on d.oid = s.setdatabase) end as "sessionSettings",
-  exists (select from files where name = 'default_transaction_read_only' and applied and setting ~* '^(on|t|tr|tru|true|y|ye|yes|1)$') as "readOnly",
+  coalesce(
+    (select split_part(one, '=', 2) from pg_db_role_setting, unnest(setconfig) one where setrole = 0 and setdatabase = 0 and one like 'default\\_transaction\\_read\\_only=%' limit 1),
+    (select setting from files where lower(name) = 'default_transaction_read_only' and applied order by seqno desc limit 1),
+    'off') ~* '^(on|t|tr|tru|true|y|ye|yes|1)$' as "readOnly",
   (select datname from force join pg_database on datname = setting where name = 'cron.database_name' and datallowconn) as "cronDatabase",
   case when pg_is_in_recovery() then null else coalesce((select rolpassword from pg_authid where rolname = $1), '') end as verifier`;
 

@@ -39,6 +39,11 @@ export interface Looked {
   wanted: ReadonlyMap<string, string>;
 }
 
+const READ_ONLY = 'default_transaction_read_only';
+
+const setsReadOnlyForAll = ({ role, database, settings }: SessionSettings): boolean =>
+  role === null && database === null && settings.some((one) => one.startsWith(`${READ_ONLY}=`));
+
 export function findProblems(looked: Looked): Finding[] {
   const { member, observation, inForce } = looked;
   const found: Finding[] = [];
@@ -81,7 +86,9 @@ export function findProblems(looked: Looked): Finding[] {
       code: 'read-only',
       level: 'warning',
       message: 'new sessions can only read: default_transaction_read_only is on',
-      hint: '`pgorbit set default_transaction_read_only=off`',
+      hint: inForce.sessionSettings.some(setsReadOnlyForAll)
+        ? `\`begin read write; alter role all reset ${READ_ONLY}; commit\``
+        : `\`pgorbit set ${READ_ONLY}=off\``,
       stops: 'writes',
     });
   for (const setting of inForce.foreign) {
@@ -222,7 +229,7 @@ function ofSessions({ role, database, settings }: SessionSettings, { quorum }: L
           hint: `it can't take the place of ${value}; restore without --db for that`,
         },
       ];
-    if (name === 'default_transaction_read_only' && isOn(value))
+    if (name === READ_ONLY && isOn(value) && whose !== '')
       return [
         {
           code: 'read-only-sessions',
