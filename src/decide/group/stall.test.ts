@@ -170,6 +170,17 @@ describe('a primary that its voters cannot reach', () => {
     expect(scene.decide(10_000).primary).toBeNull();
   });
 
+  it('is not reported while they copy its restored data', () => {
+    const scene = cutOff(quorum());
+    scene.record!.restores = 1;
+    for (const name of ['n2', 'n3']) {
+      scene.record!.members[name]!.joined = false;
+      scene.report(name, { ready: false, reached: null, pid: null });
+    }
+    expect(scene.wait(60_000).primary).toBe('n1');
+    expect(scene.events).toEqual([]);
+  });
+
   it('is kept if they cannot reach each other either', () => {
     expect(cutOff(quorum(), false).wait(60_000).primary).toBe('n1');
   });

@@ -75,6 +75,10 @@ function withoutVotersMs(context: Context, primary: string): number | null {
   if (own?.inRecovery !== false || own.goalTerm !== term) return null;
   if (awaitsFirstReplica(context.record)) return null;
   const others = (voterChange?.to ?? voters).filter((name) => name !== primary);
+  const needed = acknowledgementsOf(others.length + 1);
+  // After a restore, commits wait as planned until enough voters have copied the new data.
+  const joined = others.filter((name) => context.record.members[name]?.joined === true);
+  if (context.record.restores !== undefined && joined.length < needed) return null;
   const confirming = others.filter((name) => {
     const report = context.known(name);
     return (
@@ -82,7 +86,7 @@ function withoutVotersMs(context: Context, primary: string): number | null {
       (report === null || (report.streamingFrom !== null && (report.heardMs ?? 0) < HEARD_MS))
     );
   });
-  if (confirming.length >= acknowledgementsOf(others.length + 1)) return null;
+  if (confirming.length >= needed) return null;
   // A connection whose packets are dropped is noticed only after it has been silent for a while.
   const key = `${term}:${own.pid}`;
   const wasSilent = others.some((name) => (context.report(name)?.heardMs ?? 0) >= HEARD_MS);
