@@ -151,7 +151,7 @@ const FULL: Refusal = {
 
 const ofOneDatabase = (message: string): Refusal => ({
   message,
-  hint: "the server's log has the details; the settings or privileges of the database postgres may be the cause (`\\drds` and `\\l` in psql)",
+  hint: "the server's log has the details; the settings, privileges or connection limit of the database postgres may be the cause (`\\drds` and `\\l` in psql, and pg_database.datconnlimit)",
 });
 
 const ofAllDatabases = (message: string): Refusal => ({
@@ -176,9 +176,10 @@ function refusalIn(error: unknown): Refusal | null {
     return ofAllDatabases('the server closes their connections, as when it can start no process');
   if (!(error instanceof DatabaseError) || isAway(error) || ACCOUNT.test(error.code ?? ''))
     return null;
-  if (error.code === TOO_MANY_CONNECTIONS) return FULL;
-  // This function checks the database's privileges. Its SQLSTATE is also that of an unreadable file.
-  return (error.routine === 'CheckMyDatabase' ? ofOneDatabase : ofAllDatabases)(error.message);
+  // This function checks the database's privileges and its connection limit. Its SQLSTATEs are also
+  // those of an unreadable file and of a full server.
+  if (error.routine === 'CheckMyDatabase') return ofOneDatabase(error.message);
+  return error.code === TOO_MANY_CONNECTIONS ? FULL : ofAllDatabases(error.message);
 }
 
 /** The pg driver's connection timeout has no error code, so its message is compared. */

@@ -100,6 +100,7 @@ test('holds new clients through a major upgrade for as long as it holds statemen
 
 test('the check fails long before clients are refused, also for split', async () => {
   const { world, lookAt, refused, failed } = scene();
+  await lookAt(0);
   world.write = false;
   await lookAt(0);
   await lookAt(14_000);
@@ -126,6 +127,7 @@ test('gives the primary up when it refuses clients, unless the agents are choosi
 
 test('a broken link to the primary counts like a missing agent', async () => {
   const { world, lookAt, failed } = scene();
+  await lookAt(0);
   Object.assign(world, { write: false, isLinkCut: true });
   await lookAt(0);
   await lookAt(4_000);
@@ -174,4 +176,15 @@ test.each(['world', 'datanode'] as const)('an obstacle fails only write checks: 
   const { refused, failed, [of]: servers } = scene();
   Object.assign(servers, { obstacle: 'wraparound' });
   expect([await failed(), await refused()]).toEqual([['write 57P03', 'split 57P03'], []]);
+});
+
+test('the check of a new router passes only after a server has answered', async () => {
+  const { world, failed, refused } = scene();
+  Object.assign(world, { write: false, read: false });
+  expect(await failed()).toEqual(['write 57P03', 'split 57P03', 'read 57P03']);
+  expect(await refused()).toEqual([]);
+  world.read = true;
+  expect(await failed()).toEqual(['write 57P03', 'split 57P03']);
+  world.write = true;
+  expect(await failed()).toEqual([]);
 });

@@ -31,6 +31,8 @@ export interface OutageOptions {
   now?: () => number;
 }
 
+const serverFor = (need: Need): string => (need === 'write' ? 'a primary' : 'a server');
+
 export class Outage {
   readonly #options: OutageOptions;
   readonly #now: () => number;
@@ -38,6 +40,8 @@ export class Outage {
   readonly #since = new WeakMap<Watched, Record<Need, number | null>>();
   /** Why a group's primary was given up. The check fails until one answers, whatever else changes. */
   readonly #givenUp = new WeakMap<Watched, ClientError>();
+  /** The needs for which a server of the own group has answered since this process began. */
+  readonly #served = new Set<Need>();
   /** How long clients are held, from the pause of a major upgrade until a primary answers. */
   #upgradeMs = 0;
 
@@ -82,7 +86,8 @@ export class Outage {
   /**
    * The health check. Another host's router may serve the client better, so it also fails for
    * `split` without its primary, and for a coordinator that is cut off from a datanode. It asks no
-   * server, since a silent one would delay the answer.
+   * server, since a silent one would delay the answer, unless none has answered this process yet:
+   * then there is no failover to bridge.
    * @throws ClientError
    */
   async check(endpoint: Need | 'split'): Promise<void> {
@@ -101,6 +106,8 @@ export class Outage {
       const refusal = this.#refusal(servers, need, isOwn ? CHECK_MS : Infinity);
       if (refusal !== null) throw refusal;
       if (need === 'write' && this.#givenUp.has(servers)) throw this.#givenUp.get(servers);
+      if (isOwn && !this.#served.has(need) && !(await this.#ask(servers, need)))
+        throw new ClientError('57P03', `the router has not reached ${serverFor(need)} yet`);
     }
   }
 
@@ -120,20 +127,17 @@ export class Outage {
     const cause = servers.isLinkCut
       ? ", and the link to the primary's host is broken"
       : ", and this host's agent is down or cut off from the majority of the agents";
-    return new ClientError(
-      '57P03',
-      `the router can't reach ${need === 'write' ? 'a primary' : 'a server'}`,
-      {
-        detail: `None has answered for ${Math.round(ms / 1000)} s${isCutOff ? cause : ''}.`,
-        hint: 'Connect to the router of another host, or see "pgorbit status".',
-      },
-    );
+    return new ClientError('57P03', `the router can't reach ${serverFor(need)}`, {
+      detail: `None has answered for ${Math.round(ms / 1000)} s${isCutOff ? cause : ''}.`,
+      hint: 'Connect to the router of another host, or see "pgorbit status".',
+    });
   }
 
   async #ask(servers: Watched, need: Need): Promise<boolean> {
     const began = this.#now();
     const answers = await servers.answers(need);
     this.#note(servers, need, answers ? null : began);
+    if (answers && servers === this.#options.groups()[0]) this.#served.add(need).add('read');
     return answers;
   }
 
