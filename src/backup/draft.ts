@@ -31,7 +31,7 @@ export interface Draft {
   /** Called after the copy. `reusedBytes` did not have to be stored again. */
   finish(): Promise<{ stored: Stored; reusedBytes: number }>;
   /** Makes it a backup. `check` throws if this process may not do so any more. */
-  publish(info: BackupInfo, check: () => void): Promise<void>;
+  publish(info: BackupInfo, check: () => Promise<void>): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -94,9 +94,9 @@ function plainDraft(
       };
     },
     async publish(info, check) {
-      check();
+      await check();
       await store.put(`${folder}/${INFO_FILE}`, encodeInfo(info));
-      check();
+      await check();
       await store.publish(system.key('backups', label));
     },
     async close() {},
@@ -128,13 +128,13 @@ function bundledDraft(
       return { stored: { format: 2, ...fields, folders: target.folders }, reusedBytes };
     },
     async publish(info, check) {
-      check();
+      await check();
       // The process that began this backup may only have been suspended. The first of the two wins.
       if (!(await store.create(`${folder}/${INFO_FILE}`, encodeInfo(info))))
         throw new PgorbitError('locked', `another process has completed the backup ${label}`, {
           hint: 'run it again',
         });
-      check();
+      await check();
       await store.publish(key);
       // The backup is complete even if these files stay. They are removed with it.
       await Promise.allSettled([target.deleteUnused(key), endAttempt(store, key)]);

@@ -7,14 +7,14 @@ import {
   open,
   opendir,
   readdir,
-  readFile,
   rename,
   rm,
   stat,
   writeFile,
   type Dirent,
 } from '../system/paths/fs.ts';
-import { TEMPORARY, exists, syncFolder, writeDurably } from '../system/durable.ts';
+import { TEMPORARY, exists, readInPieces, syncFolder, writeDurably } from '../system/durable.ts';
+import { watchedAbove, watching } from '../system/paths/watched.ts';
 import { FolderTarget } from '../engine/basebackup/folder-target.ts';
 import type { BackupTarget } from '../engine/basebackup/target.ts';
 import { errnoOf, PgorbitError, ifMissing } from '../system/errors.ts';
@@ -26,11 +26,13 @@ import { leaseFile } from './lock.ts';
  * reach the data directory of a backup, if it owns that directory.
  */
 const FOLDER_MODE = 0o711;
+const NAMES_AT_ONCE = 1024;
 
 export class FolderStore implements Store {
   readonly where: string;
   readonly atOnce = 1;
   #anchor: string | null = null;
+  #hasWritten = false;
 
   constructor(dir: string) {
     this.where = dir;
@@ -86,6 +88,11 @@ export class FolderStore implements Store {
   /** Creates the folder `key` and its parent folders, durably. */
   async makeFolder(key: string): Promise<void> {
     await this.#requireAnchor();
+    // Not even SIGKILL ends a process that writes to a frozen file system, so another one tries
+    // first. rmdir(2) waits for the thaw before it finds that the anchor is no folder.
+    if (!this.#hasWritten && this.#anchor !== null)
+      await watchedAbove(this.where)?.probe('rmdir', [this.path(this.#anchor)]);
+    this.#hasWritten = true;
     const made = await mkdir(this.path(key), { recursive: true, mode: FOLDER_MODE });
     if (made === undefined) return;
     for (let folder = this.path(key); folder.length >= made.length; folder = dirname(folder))
@@ -93,7 +100,7 @@ export class FolderStore implements Store {
   }
 
   async get(key: string): Promise<Buffer | null> {
-    return this.#do(key, (file) => readFile(file).catch(ifMissing(null)));
+    return this.#do(key, (file) => readInPieces(file).catch(ifMissing(null)));
   }
 
   async *read(key: string, signal?: AbortSignal): AsyncIterable<Buffer> {
@@ -117,11 +124,22 @@ export class FolderStore implements Store {
 
   async *names(folder: string): AsyncIterable<string> {
     const entries = await this.#do(folder, (path) =>
-      opendir(path, { bufferSize: 1024 }).catch(ifMissing(null)),
+      opendir(path, { bufferSize: NAMES_AT_ONCE }).catch(ifMissing(null)),
     );
     if (entries === null) return await this.#requireAnchor();
-    for await (const entry of entries)
-      if (entry.isFile() && !entry.name.endsWith(TEMPORARY)) yield entry.name;
+    const next = async (): Promise<Dirent[]> => {
+      const some: Dirent[] = [];
+      for (let entry; some.length < NAMES_AT_ONCE && (entry = await entries.read()) !== null;)
+        some.push(entry);
+      return some;
+    };
+    try {
+      for (let some; (some = await watching(this.where, next)).length > 0;)
+        for (const entry of some)
+          if (entry.isFile() && !entry.name.endsWith(TEMPORARY)) yield entry.name;
+    } finally {
+      await watching(this.where, () => entries.close());
+    }
   }
 
   async listAll(folder: string): Promise<StoredValue[]> {

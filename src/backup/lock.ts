@@ -53,8 +53,8 @@ export async function lockFile(
 export async function leaseFile(file: string, what: string, expiryMs = EXPIRY_MS): Promise<Held> {
   const text = await acquire(file, { what, expiryMs });
   const lost = new AbortController();
-  const check = (): void => {
-    if (!lost.signal.aborted && textOf(file) !== text)
+  const check = async (): Promise<void> => {
+    if (!lost.signal.aborted && (await readText(file)) !== text)
       lost.abort(
         new PgorbitError(
           'locked',
@@ -71,7 +71,7 @@ export async function leaseFile(file: string, what: string, expiryMs = EXPIRY_MS
   life.every(expiryMs / RENEWALS, 'keeping the lock', async () => {
     const handle = await open(file, 'r+').catch(ifMissing(null));
     try {
-      check();
+      await check();
       // A write sets the time by the clock of the file server. A newer lock is another file.
       if ((await handle?.readFile('utf8')) !== text) return;
       await (isSparse(text) ? handle!.truncate(text.length) : handle!.write(text, 0));

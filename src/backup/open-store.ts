@@ -5,10 +5,11 @@ import { exists } from '../system/durable.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { requireMounted } from './mounted.ts';
 import { readKey } from './pack/key.ts';
-import { openRepository, noBackupsIn } from './repository.ts';
+import { MARK, openRepository, noBackupsIn } from './repository.ts';
 import { S3Store } from './s3/s3-store.ts';
 import { isS3, s3Settings, type S3Options } from './s3/settings.ts';
-import type { Store } from './store.ts';
+import { silence, TIMEOUT_MS, type Store } from './store.ts';
+import { watchFolder, watching } from '../system/paths/watched.ts';
 import { postgresOsUser, type OsUser } from '../system/os-user.ts';
 import { explainStore, FolderStore } from './folder-store.ts';
 import { partChangedBy } from '../system/paths/exposure.ts';
@@ -27,12 +28,13 @@ export interface OpenOptions {
   signal: AbortSignal;
 }
 
-/** Throws `usage`, `unsafe`, `not-ours`, `no-such-backup`, `backup-key`, and the errors of an S3 store. */
+/** Throws `usage`, `unsafe`, `not-ours`, `no-such-backup`, `backup-key`, `timed-out`, and the errors of an S3 store. */
 export async function openNamed(
   where: string,
   { make, keyFile, cwd, s3, env, signal }: OpenOptions,
 ): Promise<Store> {
   const key = keyFile ? await readKey(resolve(cwd, keyFile)) : null;
+  const timeoutMs = timeoutIn(env);
   if (isS3(where)) {
     const config = s3.config ?? env['PGORBIT_S3_CONFIG'];
     const settings = await s3Settings(
@@ -40,13 +42,15 @@ export async function openNamed(
       { ...s3, config: config ? resolve(cwd, config) : undefined },
       env,
     );
-    return openRepository(new S3Store(settings, { signal }), { make, key });
+    const store = new S3Store(settings, { signal, limits: { silence: timeoutMs } });
+    return openRepository(store, { make, key });
   }
   if (/^[a-z][a-z0-9+]*:\/\//i.test(where))
     throw new PgorbitError('usage', `${where} is neither a folder nor an S3 store`, {
       hint: 'backups go to folders and to s3://BUCKET/PREFIX; mount another store, and name the folder',
     });
   const folder = resolve(cwd, where);
+  await requireAnswer(folder, timeoutMs, signal);
   await requireMounted(folder);
   const user = await postgresOsUser();
   if (user !== null)
@@ -56,13 +60,34 @@ export async function openNamed(
   return openRepository(folder, { make, key });
 }
 
+/** Gives all later calls in the folder a time limit, too. Throws `timed-out`. */
+async function requireAnswer(folder: string, ms: number, signal: AbortSignal): Promise<void> {
+  const error = (): Error =>
+    new PgorbitError('timed-out', silence(folder, ms), {
+      hint: 'check its mount and its file server, and try again; a change that was under way may still take effect there',
+    });
+  const watched = watchFolder(folder, { ms, error });
+  // No cache answers statfs(2) in the place of a file server.
+  await watched.probe('stat', ['-f', folder], signal);
+  await watched.probe('dd', [`if=${join(folder, MARK)}`, 'iflag=nofollow', 'count=1'], signal);
+}
+
+function timeoutIn(env: NodeJS.ProcessEnv): number {
+  const text = env['PGORBIT_REPOSITORY_TIMEOUT'];
+  if (!text) return TIMEOUT_MS;
+  if (/^[1-9]\d{0,5}$/.test(text)) return Number(text) * 1000;
+  throw new PgorbitError('usage', `PGORBIT_REPOSITORY_TIMEOUT is ${JSON.stringify(text)}`, {
+    hint: 'set it to a number of seconds, such as 120',
+  });
+}
+
 /**
  * Throws `unsafe` if `user` could delete or replace backups. A missing folder is checked again after
  * it was created, because `user` could have been faster.
  */
 async function requireProtected(folder: string, user: OsUser, make: boolean): Promise<void> {
   const isThere = await exists(folder);
-  const part = await partChangedBy(user, folder);
+  const part = await watching(folder, () => partChangedBy(user, folder));
   if (part !== null)
     throw new PgorbitError(
       'unsafe',

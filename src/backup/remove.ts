@@ -315,7 +315,7 @@ class Removal {
   async #do(change: () => Promise<unknown>): Promise<void> {
     if (this.#options.dryRun === true) return;
     this.#options.signal?.throwIfAborted();
-    for (const held of this.#locks) held.check();
+    for (const held of this.#locks) await held.check();
     await change();
   }
 }

@@ -237,10 +237,10 @@ describe('leaseFile', () => {
     expect(await errorOf(leaseFile(file, 'another'))).toEqual(errorWith('locked', 'a backup'));
     age(file);
     const second = await leaseFile(file, 'another');
-    expect(() => first.check()).toThrow('could not be kept');
+    await expect(first.check()).rejects.toThrow('could not be kept');
     expect(first.lost.aborted).toBe(true);
     await first.release();
-    second.check();
+    await second.check();
     await second.release();
   });
 
@@ -249,7 +249,7 @@ describe('leaseFile', () => {
     const held = await leaseFile(file, 'a backup', 500);
     const aged = (age(file), statSync(file).mtimeMs);
     await vi.waitUntil(() => statSync(file).mtimeMs > aged, 20_000);
-    held.check();
+    await held.check();
     await held.release();
   });
 });

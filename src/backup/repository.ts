@@ -31,7 +31,7 @@ import { REPOSITORY_MARK, type BackupInfo } from '../contract/backups.ts';
 import { decodeText } from '../contract/format.ts';
 import { afterRemoval } from './lock.ts';
 
-const MARK = 'pgorbit-backups.json';
+export const MARK = 'pgorbit-backups.json';
 
 export interface RepositoryWish {
   /** Whether to create a repository if the location is empty or missing. */

@@ -2,10 +2,18 @@
  * Storage for backups and archived WAL: the few operations that a folder and an object store have
  * in common. A value has a key, `a/b/c`; `.` is the root folder. A value that has been put is
  * complete and durable when the call resolves; until then the old value, or none, is there. All
- * calls throw PgorbitError for problems that a person can solve.
+ * calls throw PgorbitError for problems that a person can solve. After an error, such as a timeout,
+ * it is unknown whether the call has taken effect.
  */
 import type { BackupTarget } from '../engine/basebackup/target.ts';
 import type { Key } from './pack/key.ts';
+
+/** How long a store may make no progress. A command has then cleaned up and ended within a minute. */
+export const TIMEOUT_MS = 50_000;
+
+/** The message for a store that hangs. */
+export const silence = (where: string, ms: number): string =>
+  `the repository ${where} has not answered for ${ms / 1000} s`;
 
 export interface StoredValue {
   /** `a/b/c`, as it was put. */
@@ -26,7 +34,7 @@ export interface Held {
    * Throws if the lock is lost. Call it before a deletion or a publication: a process that was
    * suspended may get there before `lost` aborts.
    */
-  check(): void;
+  check(): void | Promise<void>;
   release(): Promise<void>;
 }
 

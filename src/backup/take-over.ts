@@ -13,8 +13,15 @@ const RETURN_MS = 5_000;
 const SIGNS_MS = 30_000;
 const POLL_MS = 1_000;
 
+/** A repository that does not answer must not pass for one in which nobody archives. */
 const lastSign = async (system: SystemFolder): Promise<number | undefined> =>
-  (await readComplete(system).catch(() => null))?.at;
+  readComplete(system).then(
+    (complete) => complete?.at,
+    (error: unknown) => {
+      if (hasCode(error, 'timed-out', 'host-unreachable')) throw error;
+      return undefined;
+    },
+  );
 
 /** Whether an archiver still follows a primary. It waits only if the last sign of that is recent. */
 export async function isArchiving(system: SystemFolder, signal: AbortSignal): Promise<boolean> {

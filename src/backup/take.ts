@@ -168,9 +168,9 @@ export async function takeBackup(
       };
       if (parent !== null)
         await checkMade([...parent.lineage, generationIn(store, draft.folder, info)]);
-      await draft.publish(info, () => {
+      await draft.publish(info, async () => {
         signal.throwIfAborted();
-        held.check();
+        await held.check();
       });
       return { system, info, reusedBytes };
     } catch (cause) {

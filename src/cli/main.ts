@@ -6,6 +6,7 @@ import { COMMANDS } from './commands/index.ts';
 import { INTERRUPTED, runCommandLine } from './program.ts';
 import { guarded } from './terminal.ts';
 import { guardSearchPaths } from '../system/paths/search-path.ts';
+import { exit } from '../system/exit.ts';
 import { useOwnUmask } from '../system/umask.ts';
 
 export async function loadCommands(): Promise<void> {
@@ -20,14 +21,14 @@ export async function main(): Promise<void> {
   for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     process.on(signal, () => {
       // A second signal terminates the process at once.
-      if (interrupt.signal.aborted) process.exit(INTERRUPTED);
-      interrupt.abort(new Interrupted());
+      if (interrupt.signal.aborted) exit(INTERRUPTED, 'SIGINT');
+      else interrupt.abort(new Interrupted());
     });
   }
   // The reading end of the pipe was closed, as in `pgorbit events | head`.
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-    if (error.code === 'EPIPE') process.exit(0);
-    throw error;
+    if (error.code !== 'EPIPE') throw error;
+    exit(0);
   });
 
   const code = await runCommandLine(process.argv.slice(2), {
@@ -40,5 +41,5 @@ export async function main(): Promise<void> {
     signal: interrupt.signal,
   });
   // Exit as soon as the output is written, without waiting for connections that are still closing.
-  process.stdout.write('', () => process.exit(code));
+  process.stdout.write('', () => exit(code, code === INTERRUPTED ? 'SIGINT' : 'SIGKILL'));
 }

@@ -121,6 +121,27 @@ export async function readText(file: string): Promise<string | null> {
   return await readFile(file, 'utf8').catch(ifMissing(null));
 }
 
+/** A piece of this size arrives in time even from a slow file server (paths/watched.ts). */
+const PIECE = 1 << 20;
+
+/** Fills `into` from the start of the file, piece by piece. Returns the part that was filled. */
+export async function fillFrom(handle: FileHandle, into: Buffer): Promise<Buffer> {
+  let done = 0;
+  while (done < into.length) {
+    const { bytesRead } = await handle.read(into, done, Math.min(PIECE, into.length - done), done);
+    if (bytesRead === 0) break;
+    done += bytesRead;
+  }
+  return into.subarray(0, done);
+}
+
+/** Like readFile(), for a file that may be large and far away. */
+export const readInPieces = (file: PathLike): Promise<Buffer> =>
+  withFile(file, 'r', async (handle) =>
+    // Even without a size, a read shows that this is no regular file.
+    fillFrom(handle, Buffer.allocUnsafe((await handle.stat()).size || 1)),
+  );
+
 /** Whether anything exists at `path`, including a broken symbolic link. */
 export async function exists(path: string): Promise<boolean> {
   return (await lstat(path).catch(ifMissing(null))) !== null;

@@ -6,6 +6,7 @@ import { ifMissing } from './errors.ts';
 import { run } from './programs.ts';
 import { withHeld } from './paths/held.ts';
 import { isRoot } from './paths/trust.ts';
+import { watching, whileWritable } from './paths/watched.ts';
 
 const TAIL_BYTES = 16_384;
 
@@ -14,7 +15,7 @@ const TAIL_BYTES = 16_384;
  * of sync(1).
  */
 export async function syncTree(path: string): Promise<void> {
-  await withHeld(path, (held) => run('sync', ['-f', held]));
+  await watching(path, () => withHeld(path, (held) => run('sync', ['-f', held])), whileWritable);
 }
 
 /**

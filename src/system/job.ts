@@ -4,6 +4,7 @@
  */
 import type { ForkOptions } from 'node:child_process';
 import { PgorbitError, toReport, type ErrorReport } from './errors.ts';
+import { exit } from './exit.ts';
 import { forkBehind } from './priority.ts';
 import { programFile, type Program } from './programs.ts';
 
@@ -89,7 +90,7 @@ export function serveJob<Input>(
     ending.abort();
     setTimeout(() => process.kill(process.pid, 'SIGKILL'), GRACE_MS).unref();
   });
-  const end = (outcome: Outcome<unknown>): unknown => process.send?.(outcome, () => process.exit());
+  const end = (outcome: Outcome<unknown>): unknown => process.send?.(outcome, () => exit(0));
   process.once('message', (input: Input) => {
     work(input, ending.signal).then(
       (result = null) => end({ result }),

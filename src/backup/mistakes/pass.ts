@@ -1,7 +1,7 @@
 /** Reads the archived WAL from the start of one backup, and finds the commits in it. */
 import { setImmediate } from 'node:timers/promises';
 import type { BackupInfo } from '../../contract/backups.ts';
-import { withFile } from '../../system/durable.ts';
+import { fillFrom, withFile } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { formatLsn, type Lsn, parseLsn } from '../../system/lsn.ts';
 import { timelineSpans } from '../../wal/history.ts';
@@ -144,7 +144,7 @@ async function readInto(room: Buffer, system: SystemFolder, name: string): Promi
   const path = store.encryption === undefined ? store.local(system.key('wal', name)) : null;
   if (path === null) return null;
   try {
-    const { bytesRead } = await withFile(path, 'r', (file) => file.read(room, 0, room.length, 0));
+    const { length: bytesRead } = await withFile(path, 'r', (file) => fillFrom(file, room));
     if (isCompressed(room)) return decompress(Buffer.from(room.subarray(0, bytesRead)), room);
     return bytesRead === room.length ? room : null;
   } catch {

@@ -9,7 +9,8 @@ import { PgorbitError } from '../../system/errors.ts';
 import { explainStore } from '../folder-store.ts';
 import { isFileOf, type LeftOut } from '../database-files.ts';
 
-const FILES_AT_ONCE = 3;
+/** A folder admits three calls at a time, and the renewal of a lock must not wait for a copy. */
+const FILES_AT_ONCE = 2;
 
 /** Where the data of a restore are written. */
 export interface Destination extends LeftOut {

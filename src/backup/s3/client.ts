@@ -8,7 +8,8 @@ import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
-import { missing, type StoredValue } from '../store.ts';
+import { missing, silence, type StoredValue, TIMEOUT_MS } from '../store.ts';
+import { type AttemptLimits, Attempts } from './attempts.ts';
 import { errorCodeIn, readCompletion, readObjects, readUploadId, readUploads } from './answers.ts';
 import {
   BrokenAnswer,
@@ -16,27 +17,14 @@ import {
   isPassing,
   isUnsupported,
   serviceCode,
+  Stalled,
   statusOf,
 } from './explain.ts';
 import type { S3Settings } from './settings.ts';
 import { type Patience, type Query, type Request, textOf, Transport } from './transport.ts';
 import { encryptionHeaders } from './encryption.ts';
-import { backOff } from '../../system/wait.ts';
 
-export interface S3Limits {
-  /** How many times a request is sent at most. */
-  tries: number;
-  /**
-   * The delay before the second attempt, in milliseconds. The delay doubles with each further
-   * attempt, up to `mostWait`, and is shortened by a random amount.
-   */
-  firstWait: number;
-  mostWait: number;
-  /**
-   * The time limit for an answer, or for its next byte, in milliseconds. For a request with a body,
-   * the time needed to send the body at 64 kB per second is added.
-   */
-  silence: number;
+export interface S3Limits extends AttemptLimits {
   /**
    * Size of a part in a multipart upload, in bytes. Larger files are uploaded in parts. S3 requires
    * at least 5 MiB.
@@ -51,7 +39,7 @@ export const LIMITS: S3Limits = {
   tries: 9,
   firstWait: 200,
   mostWait: 15_000,
-  silence: 60_000,
+  silence: TIMEOUT_MS,
   part: 8 * 1024 * 1024,
 };
 
@@ -60,6 +48,11 @@ export const LIMITS: S3Limits = {
  * limit.
  */
 const CLEAN_UP_MS = 5_000;
+/**
+ * After a request was given up for its silence, others fail at once for this share of the time
+ * limit. Each step of a clean-up would otherwise wait as long again.
+ */
+const REST_SHARE = 0.2;
 const TYPE = { 'content-type': 'application/octet-stream' };
 
 type Headers = Record<string, string>;
@@ -77,6 +70,9 @@ export class S3Client {
   readonly #signal: AbortSignal;
   readonly #settings: Pick<S3Settings, 'bucket' | 'endpoint' | 'region'>;
   readonly #ofNewObject: Headers;
+  readonly #silent: () => PgorbitError;
+  /** A time of performance.now(); see REST_SHARE. */
+  #restUntil = 0;
   /** The headers of ONLY_NEW that the server obeys, or null. */
   #onlyNew: Promise<Headers | null> | null = null;
 
@@ -84,6 +80,11 @@ export class S3Client {
     const { bucket, endpoint, region } = settings;
     this.#settings = { bucket, endpoint, region };
     this.#ofNewObject = { ...TYPE, ...encryptionHeaders(settings.encryption) };
+    const name = `s3://${[bucket, settings.prefix].filter(Boolean).join('/')} at ${endpoint}`;
+    this.#silent = () =>
+      new PgorbitError('host-unreachable', silence(name, limits.silence), {
+        hint: 'check the service, the network and the firewall, and try again; a change that was under way may still take effect there',
+      });
     this.#signal = signal;
     this.#limits = limits;
     this.#transport = new Transport(settings);
@@ -103,7 +104,7 @@ export class S3Client {
 
   async put(key: string, value: Uint8Array): Promise<void> {
     const request = writeOf(key, value, this.#ofNewObject);
-    await this.#do(key, () => this.#change(request));
+    await this.#do(key, (attempts) => this.#change(request, attempts));
   }
 
   /**
@@ -130,9 +131,9 @@ export class S3Client {
     const request = writeOf(key, value, { ...this.#ofNewObject, ...condition });
     let sent = 0;
     try {
-      await this.#try(() => {
+      await this.#try((attempts) => {
         sent++;
-        return this.#change(request);
+        return this.#change(request, attempts);
       });
       return true;
     } catch (error) {
@@ -177,11 +178,11 @@ export class S3Client {
   async *read(key: string, signal?: AbortSignal): AsyncIterable<Buffer> {
     let done = 0;
     let etag: string | undefined;
-    for (let failed = 0; ;) {
+    for (const attempts = new Attempts(this.#limits); ;) {
       signal?.throwIfAborted();
       // AbortSignal.any() would leave something in the store's signal for each download.
       const either = new AbortController();
-      const patience = this.#patience();
+      const patience = this.#patience(attempts);
       const signals = [patience.signal, signal];
       const abort = (): void => either.abort(signals.find((one) => one?.aborted)?.reason);
       for (const one of signals) one?.addEventListener('abort', abort);
@@ -202,8 +203,8 @@ export class S3Client {
         const end = done + Number(answer.headers['content-length'] ?? Number.NaN);
         for await (const piece of answer.body) {
           done += piece.length;
-          failed = 0;
           yield piece;
+          attempts.received();
         }
         if (done < end)
           throw new BrokenAnswer(
@@ -213,10 +214,8 @@ export class S3Client {
       } catch (error) {
         signal?.throwIfAborted();
         if (isMissing(error)) throw missing(this.#where(key));
-        if (!isPassing(error) || ++failed >= this.#limits.tries || this.#signal.aborted)
+        if (this.#signal.aborted || !(await this.#awaitRetry(error, attempts)))
           throw this.#explain(error, key);
-        await this.#pause(failed);
-        this.#signal.throwIfAborted();
       } finally {
         for (const one of signals) one?.removeEventListener('abort', abort);
       }
@@ -282,9 +281,9 @@ export class S3Client {
   ): AsyncIterable<Page> {
     for (let from: Query | null = {}; from !== null;) {
       const asked: Query = from;
-      const page: Page = await this.#try(async () => {
+      const page: Page = await this.#try(async (attempts) => {
         const found = read(
-          await this.#text({ method: 'GET', key: '', query: { ...query, ...asked } }),
+          await this.#text({ method: 'GET', key: '', query: { ...query, ...asked } }, attempts),
         );
         if (isDeepStrictEqual(found.next, asked))
           throw new BrokenAnswer('a page of a list names itself as the next page');
@@ -305,14 +304,18 @@ export class S3Client {
 
   /** Does nothing if the object does not exist. */
   async delete(key: string): Promise<void> {
-    await this.#do(key, () => this.#change({ method: 'DELETE', key }).catch(ignoreMissing));
+    await this.#do(key, (attempts) =>
+      this.#change({ method: 'DELETE', key }, attempts).catch(ignoreMissing),
+    );
   }
 
   /** Begins a multipart upload. The object does not exist before `complete`. */
   async upload(key: string): Promise<Upload> {
     const begin = writeOf(key, Buffer.alloc(0), this.#ofNewObject);
-    const uploadId = await this.#do(key, async () =>
-      readUploadId(await this.#text({ ...begin, method: 'POST', query: { uploads: '' } })),
+    const uploadId = await this.#do(key, async (attempts) =>
+      readUploadId(
+        await this.#text({ ...begin, method: 'POST', query: { uploads: '' } }, attempts),
+      ),
     );
     const etags = new Map<number, string>();
     return {
@@ -321,8 +324,8 @@ export class S3Client {
           ...writeOf(key, bytes, {}),
           query: { partNumber: `${number}`, uploadId },
         };
-        await this.#do(key, async () => {
-          const etag = await this.#change(request);
+        await this.#do(key, async (attempts) => {
+          const etag = await this.#change(request, attempts);
           if (!etag) throw new BrokenAnswer(`part ${number} of ${this.#where(key)} has no ETag`);
           etags.set(number, etag);
         });
@@ -333,9 +336,12 @@ export class S3Client {
           .map(([at, etag]) => `<Part><PartNumber>${at}</PartNumber><ETag>${etag}</ETag></Part>`);
         const list = `<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`;
         const request = writeOf(key, Buffer.from(list), { 'content-type': 'application/xml' });
-        await this.#do(key, async () => {
+        await this.#do(key, async (attempts) => {
           try {
-            const text = await this.#text({ ...request, method: 'POST', query: { uploadId } });
+            const text = await this.#text(
+              { ...request, method: 'POST', query: { uploadId } },
+              attempts,
+            );
             if (errorCodeIn(text) !== null)
               throw new BrokenAnswer(`the parts of ${this.#where(key)} were not put together`);
             readCompletion(text);
@@ -352,7 +358,7 @@ export class S3Client {
 
   async abortUpload(key: string, id: string): Promise<void> {
     const request: Request = { method: 'DELETE', key, query: { uploadId: id } };
-    await this.#do(key, () => this.#change(request).catch(ignoreMissing));
+    await this.#do(key, (attempts) => this.#change(request, attempts).catch(ignoreMissing));
   }
 
   /**
@@ -379,7 +385,7 @@ export class S3Client {
     return all;
   }
 
-  async #do<T>(key: string, work: () => Promise<T>): Promise<T> {
+  async #do<T>(key: string, work: (attempts: Attempts) => Promise<T>): Promise<T> {
     try {
       return await this.#try(work);
     } catch (error) {
@@ -387,23 +393,29 @@ export class S3Client {
     }
   }
 
-  async #try<T>(work: () => Promise<T>): Promise<T> {
+  async #try<T>(work: (attempts: Attempts) => Promise<T>): Promise<T> {
     const cleaningUp = this.#signal.aborted;
-    for (let failed = 0; ;) {
+    for (const attempts = new Attempts(this.#limits); ;) {
       try {
-        return await work();
+        return await work(attempts);
       } catch (error) {
         if (!cleaningUp) this.#signal.throwIfAborted();
-        if (cleaningUp || !isPassing(error) || ++failed >= this.#limits.tries) throw error;
-        await this.#pause(failed);
-        this.#signal.throwIfAborted();
+        if (cleaningUp || !(await this.#awaitRetry(error, attempts))) throw error;
       }
     }
   }
 
-  async #pause(failed: number): Promise<void> {
-    const longest = backOff(failed, this.#limits.firstWait, this.#limits.mostWait);
-    await sleep(longest * (0.5 + Math.random() / 2), this.#signal);
+  /** Returns false if the request is not sent again. Throws if the server is silent. */
+  async #awaitRetry(error: unknown, attempts: Attempts): Promise<boolean> {
+    const pause = isPassing(error) ? attempts.fail(error) : null;
+    if (pause === null) {
+      if (!(error instanceof Stalled)) return false;
+      this.#restUntil = performance.now() + this.#limits.silence * REST_SHARE;
+      throw this.#silent();
+    }
+    await sleep(pause, this.#signal);
+    this.#signal.throwIfAborted();
+    return true;
   }
 
   #where(key: string): string {
@@ -414,19 +426,20 @@ export class S3Client {
     return explainS3(error, { where: this.#where(key), ...this.#settings });
   }
 
-  #patience(): Patience {
+  #patience(attempts: Attempts): Patience {
+    if (performance.now() < this.#restUntil) throw this.#silent();
     return this.#signal.aborted
       ? { signal: undefined, silence: CLEAN_UP_MS }
-      : { signal: this.#signal, silence: this.#limits.silence };
+      : { signal: this.#signal, silence: attempts.timeout, onSent: () => attempts.sent() };
   }
 
-  async #text(request: Request): Promise<string> {
-    return textOf(await this.#transport.send(request, this.#patience()));
+  async #text(request: Request, attempts: Attempts): Promise<string> {
+    return textOf(await this.#transport.send(request, this.#patience(attempts)));
   }
 
   /** Sends a request whose answer has no body if it succeeds. Returns the ETag. */
-  async #change(request: Request): Promise<string | undefined> {
-    const answer = await this.#transport.send(request, this.#patience());
+  async #change(request: Request, attempts: Attempts): Promise<string | undefined> {
+    const answer = await this.#transport.send(request, this.#patience(attempts));
     const text = await textOf(answer);
     const { etag } = answer.headers;
     const isStrange = request.method === 'PUT' && etag === undefined && text.trim() !== '';

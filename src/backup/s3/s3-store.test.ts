@@ -58,6 +58,8 @@ describe('transient failures', () => {
       const skip = skippableTime();
       s3.onSilence = () => skip(61_000);
     }
+    // Two silent attempts take all the time that a request has.
+    const times = fault.kind === 'silence' ? 1 : 2;
     await store.put('other', Buffer.from('x'));
     for (const work of [
       () => store.put('a', Buffer.from('one')),
@@ -66,11 +68,11 @@ describe('transient failures', () => {
       async () => expect(await store.stat('a')).toMatchObject({ size: 3 }),
       () => store.delete('a'),
     ]) {
-      const state = spoil(fault, 2);
+      const state = spoil(fault, times);
       await work();
       expect(state.left).toBe(0);
     }
-    const state = spoil(fault, 2, ({ headers }) => headers['if-none-match'] !== undefined);
+    const state = spoil(fault, times, ({ headers }) => headers['if-none-match'] !== undefined);
     expect(await store.create('b', Buffer.from('two'))).toBe(true);
     expect(state.left).toBe(0);
     expect((await store.get('b'))?.toString()).toBe('two');
@@ -128,7 +130,7 @@ describe('transient failures', () => {
     const stop = new AbortController();
     const store = s3.store({
       signal: stop.signal,
-      limits: { firstWait: 60_000, mostWait: 60_000 },
+      limits: { firstWait: 60_000, mostWait: 60_000, silence: 600_000 },
     });
     await store.put('a', Buffer.from('x'));
     s3.fault = ({ method }) =>

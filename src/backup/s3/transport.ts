@@ -25,8 +25,10 @@ export interface Request {
 
 export interface Patience {
   signal: AbortSignal | undefined;
-  /** The time limit for an answer, or for its next byte, in milliseconds. */
+  /** The time limit for sending a piece, for the answer, and for its next byte, in milliseconds. */
   silence: number;
+  /** Called when a piece of the request's body has been sent. */
+  onSent?: () => void;
 }
 
 /** An answer with a status of success. Its body must be read, or the answer dropped. */
@@ -37,8 +39,8 @@ export interface Answer {
   drop(): void;
 }
 
-/** For a request with a body, the time limit grows by the time to send it at this speed. */
-const SLOWEST_BYTES_PER_MS = 65.536;
+/** A body is sent in pieces of this size, each of which counts as progress. */
+const PIECE = 256 * 1024;
 /** An idle connection is closed before a server would do so, which could hit the next request. */
 const IDLE_MS = 4_000;
 /** These errors may mean that temporary keys have expired early, or were replaced. */
@@ -83,7 +85,11 @@ export class Transport {
     }
   }
 
-  async #send(request: Request, keys: Keys, { signal, silence }: Patience): Promise<Answer> {
+  async #send(
+    request: Request,
+    keys: Keys,
+    { signal, silence, onSent }: Patience,
+  ): Promise<Answer> {
     const { default: aws4 } = await (signer ??= import('aws4'));
     signal?.throwIfAborted();
     const { origin, path } = targetOf(this.#address, request);
@@ -115,8 +121,9 @@ export class Transport {
       sending.destroy();
     };
     const abort = (): void => cut(signal?.reason);
-    const within = async <T>(ms: number, work: Promise<T>): Promise<T> => {
-      const timer = setTimeout(() => cut(new Stalled(`no byte within ${ms} ms`)), ms);
+    let timer: NodeJS.Timeout | undefined;
+    const within = async <T>(work: Promise<T>): Promise<T> => {
+      timer = setTimeout(() => cut(new Stalled(`no byte within ${silence} ms`)), silence);
       try {
         const result = await work;
         if (failure === null) return result;
@@ -124,6 +131,7 @@ export class Transport {
         cut(error);
       } finally {
         clearTimeout(timer);
+        timer = undefined;
       }
       throw failure!.reason;
     };
@@ -131,9 +139,11 @@ export class Transport {
     sending.once('close', () => signal?.removeEventListener('abort', abort));
     // An error after the head of the answer is also reported by the answer's body.
     sending.on('error', () => {});
-    sending.end(body);
-    const most = silence + Math.round((body?.length ?? 0) / SLOWEST_BYTES_PER_MS);
-    const [response] = (await within(most, once(sending, 'response'))) as [IncomingMessage];
+    sendInPieces(sending, body ?? new Uint8Array(), () => {
+      timer?.refresh();
+      onSent?.();
+    });
+    const [response] = (await within(once(sending, 'response'))) as [IncomingMessage];
     const server = Date.parse(response.headers.date ?? '');
     if (Number.isFinite(server)) this.#clock = { server, own: performance.now() };
     const drop = (): void => {
@@ -143,7 +153,7 @@ export class Transport {
       const reading: AsyncIterator<Buffer> = response[Symbol.asyncIterator]();
       try {
         for (;;) {
-          const next = await within(silence, reading.next());
+          const next = await within(reading.next());
           if (next.done === true) return;
           yield next.value;
         }
@@ -161,6 +171,15 @@ export class Transport {
     const text = await textOf(answer);
     throw new Refusal(answer.status, errorCodeIn(text), /<Region>([\w-]+)</.exec(text)?.[1]);
   }
+}
+
+function sendInPieces(sending: ClientRequest, rest: Uint8Array, onSent: () => void): void {
+  if (rest.length <= PIECE) return void sending.end(rest.length === 0 ? undefined : rest);
+  sending.write(rest.subarray(0, PIECE), (error) => {
+    if (error) return;
+    onSent();
+    sendInPieces(sending, rest.subarray(PIECE), onSent);
+  });
 }
 
 export async function textOf({ body }: Answer): Promise<string> {

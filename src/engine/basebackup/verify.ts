@@ -1,7 +1,8 @@
 /** Compares a base backup with its manifest, by the rules of pg_verifybackup. */
-import { open, readdir, readFile, stat } from '../../system/paths/fs.ts';
+import { open, readdir, stat } from '../../system/paths/fs.ts';
 import { eachOf } from '../../system/each-of.ts';
-import { errnoOf, PgorbitError, toReport } from '../../system/errors.ts';
+import { errnoOf, hasCode, PgorbitError, toReport } from '../../system/errors.ts';
+import { readInPieces } from '../../system/durable.ts';
 import { inside } from '../../system/files.ts';
 import { makeChecksum } from './checksum.ts';
 import { type Manifest, type ManifestFile, MANIFEST_FILE, parseManifest } from './manifest.ts';
@@ -180,7 +181,7 @@ class FolderFiles implements BackupFiles {
   }
 
   manifest(): Promise<Buffer> {
-    return readFile(inside(this.#dir, MANIFEST_FILE));
+    return readInPieces(inside(this.#dir, MANIFEST_FILE));
   }
 
   async *read(path: string, signal?: AbortSignal): AsyncIterable<Buffer> {
@@ -230,5 +231,7 @@ function isIgnored(path: string): boolean {
 }
 
 function unreadable(path: string, kind: Problem['kind'], error: unknown): Problem {
+  // A folder that hangs says nothing about the backup.
+  if (hasCode(error, 'timed-out')) throw error;
   return { path, kind, message: `${path} cannot be read: ${toReport(error).message}` };
 }

@@ -2,7 +2,7 @@
  * Writes the files of a base backup as they arrive: a few at a time, in large pieces, with limited
  * memory.
  */
-import { mkdirSync, open, type FileHandle } from '../../system/paths/fs.ts';
+import { mkdir, open, type FileHandle } from '../../system/paths/fs.ts';
 import { Slabs } from './slabs.ts';
 import type { Sink, Tree } from './target.ts';
 import { inside } from '../../system/files.ts';
@@ -39,6 +39,8 @@ export class TreeWriter implements Tree {
   readonly #running = new Set<Promise<void>>();
   readonly #open = new Set<FileSink>();
   readonly #waiting: (() => void)[] = [];
+  /** Resolves when all folders that were asked for exist, or have failed. */
+  #folders: Promise<void> = Promise.resolve();
   #slots = FILES_AT_ONCE;
   #writesBack = false;
   #backlog = 0;
@@ -60,10 +62,14 @@ export class TreeWriter implements Tree {
 
   /**
    * Creates a folder with mode 0700. `path` is relative, and each character stands for one byte
-   * (Latin-1). Throws system errors.
+   * (Latin-1).
    */
   folder(path: string): void {
-    mkdirSync(inside(this.#root, path), { mode: 0o700 });
+    this.#folders = this.#folders
+      .then(async () => {
+        if (!this.#failed) await mkdir(inside(this.#root, path), { mode: 0o700 });
+      })
+      .catch((error: unknown) => this.#fail(error));
   }
 
   /** Creates a file with mode 0600. */
@@ -84,7 +90,7 @@ export class TreeWriter implements Tree {
    * Resolves when every file is closed. After `abandon` or a failure, the files may be incomplete.
    */
   async settled(): Promise<void> {
-    await Promise.all(this.#running);
+    await Promise.all([this.#folders, ...this.#running]);
   }
 
   abandon(): void {
@@ -97,6 +103,7 @@ export class TreeWriter implements Tree {
     this.#open.add(sink);
     try {
       await this.#slot();
+      await this.#folders;
       if (!this.#failed) await this.#writeAll(path, sink);
     } catch (error) {
       this.#fail(error);

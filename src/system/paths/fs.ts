@@ -4,6 +4,7 @@
  * rule keeps `node:fs` out of all other source files.
  *
  * They throw PgorbitError `unsafe` where another account could make root act on the wrong file.
+ * The asynchronous ones have a time limit in a folder that may hang (watched.ts).
  */
 import fs, { type PathLike, type RmOptions } from 'node:fs';
 import promises from 'node:fs/promises';
@@ -23,6 +24,7 @@ import {
 import { awaiting, blocking, step, type Steps } from './steps.ts';
 import { isRoot, WORKS_FOR_ROOT } from './trust.ts';
 import { forgetGuarded, textOf } from './walk.ts';
+import { watchedAbove, watching, whileWritable, type Progress } from './watched.ts';
 
 // These take an open file, or neither open nor change anything.
 export {
@@ -44,10 +46,17 @@ export {
   type PathLike,
   type Stats,
 } from 'node:fs';
-export { access, lstat, readlink, type FileHandle } from 'node:fs/promises';
+export { access, readlink, type FileHandle } from 'node:fs/promises';
+
+/** Gives a function whose first argument is a path the time limit of that path's folder. */
+const timed = <F>(plain: F, progress?: Progress): F =>
+  ((path: PathLike, ...rest: unknown[]) =>
+    watching(path, () => (plain as Plain)(path, ...rest) as Promise<unknown>, progress)) as F;
+
+export const lstat = timed(promises.lstat);
 // Agents poll with these. Those of node:fs/promises allocate two native arrays for each call.
-export const stat = promisify(fs.stat);
-export const statfs = promisify(fs.statfs);
+export const stat = timed(promisify(fs.stat));
+export const statfs = timed(promisify(fs.statfs));
 
 type Driver = (steps: Steps<unknown>) => unknown;
 type Plain = (...args: unknown[]) => unknown;
@@ -103,37 +112,49 @@ const makes: Form = (plain, path: PathLike, options?: { recursive?: boolean; mod
 const removes: Form = (plain, path: PathLike, options: RmOptions = {}) =>
   isRoot() ? remove(path, options) : step(() => plain(path, options));
 
-export const open = safe(awaiting, promises.open, opens);
+const openFile = safe(awaiting, promises.open, opens);
+const copy = safe(awaiting, promises.copyFile, copies);
+
+export const open: typeof promises.open = (path, ...rest) =>
+  watchedAbove(path)?.open(() => openFile(path, ...rest)) ?? openFile(path, ...rest);
+
+export const copyFile: typeof promises.copyFile = (from, to, how) => {
+  let copied = 0;
+  const hasGrown = async (): Promise<boolean> => copied < (copied = (await stat(to)).size);
+  return watching(from, () => copy(from, to, how), hasGrown);
+};
+
 export const openSync = safe(blocking, fs.openSync, opens);
-export const readFile = safe(awaiting, promises.readFile, ofEntry(forReading));
+export const readFile = timed(safe(awaiting, promises.readFile, ofEntry(forReading)));
 export const readFileSync = safe(blocking, fs.readFileSync, ofEntry(forReading));
-export const writeFile = safe(awaiting, promises.writeFile, writes('w'));
+export const writeFile = timed(safe(awaiting, promises.writeFile, writes('w')), whileWritable);
 export const writeFileSync = safe(blocking, fs.writeFileSync, writes('w'));
-export const appendFile = safe(awaiting, promises.appendFile, writes('a'));
-export const copyFile = safe(awaiting, promises.copyFile, copies);
+export const appendFile = timed(safe(awaiting, promises.appendFile, writes('a')), whileWritable);
 export const copyFileSync = safe(blocking, fs.copyFileSync, copies);
-export const truncate = safe(awaiting, promises.truncate, ofEntry(forWriting));
+export const truncate = timed(safe(awaiting, promises.truncate, ofEntry(forWriting)));
 export const truncateSync = safe(blocking, fs.truncateSync, ofEntry(forWriting));
-export const utimes = safe(awaiting, promises.utimes, ofEntry(forWriting));
-export const realpath = safe(awaiting, promises.realpath, ofEntry(null));
+export const utimes = timed(safe(awaiting, promises.utimes, ofEntry(forWriting)));
+export const realpath = timed(safe(awaiting, promises.realpath, ofEntry(null)));
 export const realpathSync = safe(blocking, fs.realpathSync.native, ofEntry(null));
-export const readdir = safe(awaiting, promises.readdir, ofEntry(null));
+export const readdir = timed(safe(awaiting, promises.readdir, ofEntry(null)));
 export const readdirSync = safe(blocking, fs.readdirSync, ofEntry(null));
-export const mkdir = safe(awaiting, promises.mkdir, makes);
+export const mkdir = timed(safe(awaiting, promises.mkdir, makes));
 export const mkdirSync = safe(blocking, fs.mkdirSync, makes);
-export const rename = safe(awaiting, promises.rename, ofTwoNames);
+export const rename = timed(safe(awaiting, promises.rename, ofTwoNames));
 export const renameSync = safe(blocking, fs.renameSync, ofTwoNames);
-export const link = safe(awaiting, promises.link, ofTwoNames);
+export const link = timed(safe(awaiting, promises.link, ofTwoNames));
 export const linkSync = safe(blocking, fs.linkSync, ofTwoNames);
-export const unlink = safe(awaiting, promises.unlink, ofName);
+export const unlink = timed(safe(awaiting, promises.unlink, ofName));
 export const unlinkSync = safe(blocking, fs.unlinkSync, ofName);
-export const rmdir = safe(awaiting, promises.rmdir, ofName);
-export const rm = safe(awaiting, promises.rm, removes);
+export const rmdir = timed(safe(awaiting, promises.rmdir, ofName));
+export const rm = timed(safe(awaiting, promises.rm, removes), whileWritable);
 export const rmSync = safe(blocking, fs.rmSync, removes);
 
 /** Node keeps the path to ask for the types of entries later, when a handle would be closed. */
-export const opendir: typeof promises.opendir = async (path, options) =>
-  promises.opendir(await realpath(path), options);
+export const opendir: typeof promises.opendir = async (path, options) => {
+  const real = await realpath(path);
+  return watching(path, () => promises.opendir(real, options));
+};
 
 export const symlink = (target: string, path: string): Promise<void> =>
   awaiting(atName(path, (at) => step(() => promises.symlink(target, at))));
@@ -144,13 +165,15 @@ export async function mkdtemp(prefix: string): Promise<string> {
   return prefix + made.slice(-6);
 }
 
-export const chmod = (path: PathLike, mode: number): Promise<void> =>
-  awaiting(atEntry(path, forGranting(mode), (at) => step(() => promises.chmod(at, mode))));
+export const chmod = timed((path: PathLike, mode: number): Promise<void> =>
+  awaiting(atEntry(path, forGranting(mode), (at) => step(() => promises.chmod(at, mode)))),
+);
 
-export const chown = (path: string, uid: number, gid: number): Promise<void> =>
+export const chown = timed((path: string, uid: number, gid: number): Promise<void> =>
   awaiting(
     atEntry(path, forGranting('ownership'), (at) => step(() => promises.chown(at, uid, gid))),
-  ).finally(forgetGuarded);
+  ).finally(forgetGuarded),
+);
 
 /** Copies a part of pgorbit's installation, whose owner root has to trust anyway. */
 export const copyInstalled = promises.cp;
