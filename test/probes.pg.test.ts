@@ -4,10 +4,10 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import type { StatusDocument } from '../src/model/api.ts';
 import { STALL_TIMEOUT_MS } from '../src/model/stall.ts';
 import { sleep } from '../src/system/lifecycle.ts';
-import { childrenOf, commandOf } from '../src/system/proc.ts';
 import { statusAt } from './support/checks.ts';
 import { TestCluster } from './support/cluster.ts';
 import { expectStaysHealthy } from './support/examples.ts';
+import { waitingOn } from './support/waiting.ts';
 import { connect, runAt } from './support/transfers.ts';
 
 let cluster: TestCluster;
@@ -67,13 +67,58 @@ test('a lock in the database postgres is named, fails no check, and costs few co
     await sleep(1_000);
   }
   expect(await cluster.group()).toMatchObject({ state: 'degraded', routers: [{ error: null }] });
-  const logins = childrenOf(pid!).filter((child) =>
-    /pgorbit_.*startup waiting/.test(commandOf(child).join(' ')),
-  );
   // The agent has one for each of its two roles at most, and the router has one.
-  expect(logins.length).toBeOneOf([2, 3]);
+  expect(waitingOn(pid!)).toBeOneOf([2, 3]);
 
   await reader.query('commit');
   expect(await vacuumed).toBe('done');
+  await cluster.waitHealthy();
+});
+
+// A lock on pg_am lets logins pass, and stops some statements.
+test.each(['pg_class', 'pg_am'])(
+  'an agent and a router that start during a lock on %s in postgres serve the other databases',
+  async (catalog) => {
+    const { healthUrl, pid } = await cluster.member('n1');
+    const urls = [`${healthUrl}/primary`, `http://127.0.0.1:${cluster.firstPort + 10}/health`];
+    const application = await cluster.uri('--user', 'shop', '--db', 'shop');
+    const other = await cluster.uri('--db', 'shop');
+    const holder = await connect(await cluster.uri('--member', 'n1'));
+    onTestFinished(() => holder.end());
+    await holder.query(`begin; lock ${catalog}`);
+    await cluster.must('restart', 'router');
+    await cluster.killAgent('h1');
+    await cluster.must('agent', '--background');
+
+    const checks = (): Promise<unknown[]> => Promise.all(urls.map((url) => statusAt(url)));
+    await expect.poll(checks).toEqual([200, 200]);
+    const counts: number[] = [];
+    for (let round = 0; round < 15; round += 1) {
+      await runAt(application, 'create temporary table t (i int)');
+      expect(await checks()).toEqual([200, 200]);
+      counts.push(waitingOn(pid!));
+      await sleep(1_000);
+    }
+    // Each of the two agents and routers may have left its logins.
+    expect(Math.max(...counts), String(counts)).toBeLessThanOrEqual(6);
+    await runAt(other, `create database beside_${catalog}`);
+    expect(await cluster.group()).toMatchObject({
+      routers: [{ error: null }],
+      members: [{ state: 'running', pid }],
+    });
+    await holder.query('commit');
+    await cluster.waitHealthy();
+  },
+);
+
+test('a router admits clients of other databases while postgres has the connection limit 0', async () => {
+  const admin = await cluster.uri('--member', 'n1');
+  await runAt(admin, 'alter database postgres connection limit 0');
+  await cluster.must('restart', 'router');
+  await runAt(await cluster.uri('--user', 'shop', '--db', 'shop'), 'select');
+  await expect
+    .poll(async () => (await cluster.group()).reason)
+    .toBe(`n1: new clients can't connect: too many connections for database "postgres"`);
+  await runAt(admin, 'alter database postgres connection limit -1');
   await cluster.waitHealthy();
 });

@@ -25,6 +25,9 @@ afterAll(async () => {
   await server?.destroy();
 });
 
+const waiting = (): Promise<unknown> =>
+  value(holder, 'select count(*)::int from pg_locks where not granted');
+
 type Prober = (lateLogins: LateLogins, database: string) => Promise<unknown>;
 
 const bySql: Prober = (lateLogins, database) => {
@@ -51,13 +54,25 @@ test.each([
       (error: Error) =>
         isAway(error) || /did not complete/.test(error.message) ? 'late' : error.message,
     );
-  const waiting = (): Promise<unknown> =>
-    value(holder, 'select count(*)::int from pg_locks where not granted');
   await holder.query(`begin; lock ${table}`);
+  // Logins that begin side by side count as one.
+  if (table === 'pg_class') await Promise.all([outcome(), outcome()]);
   await expect.poll(() => outcome().then(waiting)).toBe(1);
   for (let attempt = 0; attempt < 3; attempt += 1) expect(await outcome()).toBe('late');
   expect(await waiting()).toBe(1);
   await expect.poll(() => outcome('template1')).toBe('passed');
   await holder.query('commit');
   await expect.poll(outcome).toBe('passed');
+});
+
+test('the server ends a statement that an agent has given up', async () => {
+  const target = { ...ACCOUNT, port: server.port, lateLogins: new LateLogins() };
+  await holder.query('begin; lock t');
+  await inSession(new SqlSession({ ...target, connectTimeoutMs: 60_000 }), (sql) =>
+    expect(sql.query('table public.t', [], { timeoutMs: TIMEOUT_MS })).rejects.toThrow(
+      'did not answer',
+    ),
+  );
+  await expect.poll(waiting).toBe(0);
+  await holder.query('commit');
 });

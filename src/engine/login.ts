@@ -76,17 +76,19 @@ export async function loginInTurn(
   timeoutMs: number,
 ): Promise<void> {
   const timedOut = (): Error => new Error('timeout expired');
-  if (!(await lateLogins.haveEnded(target, timeoutMs))) throw timedOut();
-  const socket = connectionOf(client).stream;
-  let isAccepted = false;
-  socket.once('connect', () => (isAccepted = true));
-  const answer = login(client, target.password, target.anyMethod);
-  await new Promise((resolve, reject) => {
-    const timer = setTimeout(() => {
-      if (isAccepted) lateLogins.keep(target, socket, answer);
-      else socket.destroy();
-      reject(timedOut());
-    }, timeoutMs);
-    answer.finally(() => clearTimeout(timer)).then(resolve, reject);
-  });
+  const attempt = (): Promise<Client> => {
+    const socket = connectionOf(client).stream;
+    let isAccepted = false;
+    socket.once('connect', () => (isAccepted = true));
+    const answer = login(client, target.password, target.anyMethod);
+    return new Promise((resolve, reject) => {
+      const timer = setTimeout(() => {
+        if (isAccepted) lateLogins.keep(target, socket, answer);
+        else socket.destroy();
+        reject(timedOut());
+      }, timeoutMs);
+      answer.finally(() => clearTimeout(timer)).then(resolve, reject);
+    });
+  };
+  if ((await lateLogins.inTurn(target, attempt, timeoutMs)) === null) throw timedOut();
 }

@@ -17,6 +17,7 @@ import {
   type OwnSession,
 } from '../wire/own-settings.ts';
 import { tlsTo, type RemoteTls } from '../wire/remote-tls.ts';
+import { ENDS_WITH_CLIENT } from '../wire/second-opinion.ts';
 import { cut, login, loginInTurn, watchEncoding } from './login.ts';
 import { dialled, lookupHost } from '../system/addresses.ts';
 import { WarySocket } from '../system/paths/socket.ts';
@@ -32,7 +33,7 @@ export interface SqlTarget extends OwnSession {
   database?: string;
   /** The default is 2000. */
   connectTimeoutMs?: number;
-  /** Keeps a login that times out, and with `plain` also a statement that does. */
+  /** Keeps a login that times out. A statement that does is ended by the server, or with `plain` kept. */
   lateLogins?: LateLogins | undefined;
   /** How TLS is used if the server is on another machine. By default it is not used. */
   remoteTls?: RemoteTls | undefined;
@@ -265,8 +266,12 @@ export class SqlSession {
   ): Promise<Client> {
     const target = this.#target;
     const polls = target.user === AGENT_ROLE && target.firesTriggers !== true;
-    const settings = [...(polls ? [AUDITS_CHANGES] : []), ...(target.settings ?? [])];
     const { lateLogins, connectTimeoutMs = CONNECT_TIMEOUT_MS } = target;
+    const settings = [
+      ...(polls ? [AUDITS_CHANGES] : []),
+      ...(lateLogins === undefined ? [] : [ENDS_WITH_CLIENT]),
+      ...(target.settings ?? []),
+    ];
     const client = new Client({
       stream: () => new WarySocket(),
       host: dialled(target.host),

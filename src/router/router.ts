@@ -301,11 +301,8 @@ function loginsOf(config: RouterConfig, servers: Servers, ways: Ways): Logins {
 
 /** Opens connections for the router's own queries. */
 export const openProbe =
-  (
-    { account, remoteTls }: Pick<RouterConfig, 'account' | 'remoteTls'>,
-    database = 'postgres',
-  ): ServersOptions['probe'] =>
-  ({ host, port, lateLogins }, signal) =>
+  ({ account, remoteTls }: Pick<RouterConfig, 'account' | 'remoteTls'>): ServersOptions['probe'] =>
+  ({ host, port, lateLogins }, signal, database = 'postgres') =>
     ClientConnection.connect(
       {
         host,

@@ -29,7 +29,7 @@ export class ShardedRouter implements Service {
     this.#coordinator = new Coordinator({
       nodes: this.#nodes,
       connections,
-      connect: (server, signal, database) => openProbe(config, database)(server, signal),
+      connect: openProbe(config),
       isDown: (node) => {
         const group = this.#groupOf(node);
         const { state = 'unknown' } = group?.members.find(({ role }) => role === 'primary') ?? {};

@@ -170,15 +170,17 @@ export class ClientConnection {
       options.memory && !options.tls ? readInto(options.memory, (chunk) => receive(chunk)) : null;
     const { lateLogins, timeoutMs } = options;
     const target = { ...options, database: options.parameters?.['database'] };
-    if (lateLogins !== undefined && !(await lateLogins.haveEnded(target, timeoutMs, signal)))
-      throw new LoginWaits(options);
     const logIn = async (socket: Socket): Promise<T> => {
       const client = new this(socket, options);
       receive = (chunk) => client.#receiveView(chunk);
       await client.#authenticate({ ...this.parameters, ...options.parameters });
       return client;
     };
-    return withSocket(options, onread, signal, logIn, lateLogins?.keep.bind(lateLogins, target));
+    const open = (): Promise<T> =>
+      withSocket(options, onread, signal, logIn, lateLogins?.keep.bind(lateLogins, target));
+    const client = await (lateLogins?.inTurn(target, open, timeoutMs, signal) ?? open());
+    if (client === null) throw new LoginWaits(options);
+    return client;
   }
 
   /** The ID of the server process. */

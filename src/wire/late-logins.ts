@@ -22,6 +22,7 @@ const keyOf = ({ host, port, user, database }: LoginTarget): string =>
 
 export class LateLogins {
   readonly #kept = new Map<Socket, string>();
+  readonly #underWay = new Set<string>();
 
   /** Closes the socket when `answer` has settled, which it must do if the connection is lost. */
   keep(target: LoginTarget, socket: Socket, answer: Promise<unknown>): void {
@@ -34,9 +35,24 @@ export class LateLogins {
     answer.then(end, end);
   }
 
-  /** @returns false if such a login still waits after `timeoutMs`, or after the signal has aborted */
-  haveEnded(target: LoginTarget, timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
+  /**
+   * Runs `login` when no other one of that role and database is under way or kept. Two that began
+   * side by side could both become late.
+   * @returns null if that has not happened after `timeoutMs`, or when the signal aborts
+   */
+  async inTurn<T>(
+    target: LoginTarget,
+    login: () => Promise<T>,
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ): Promise<T | null> {
     const key = keyOf(target);
-    return until(() => ![...this.#kept.values()].includes(key), timeoutMs, POLL_MS, signal);
+    const claim = (): boolean => {
+      if (this.#underWay.has(key) || [...this.#kept.values()].includes(key)) return false;
+      this.#underWay.add(key);
+      return true;
+    };
+    if (!(await until(claim, timeoutMs, POLL_MS, signal))) return null;
+    return login().finally(() => this.#underWay.delete(key));
   }
 }

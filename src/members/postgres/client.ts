@@ -2,8 +2,9 @@
 import { ownAccounts } from '../../model/adoption.ts';
 import { accountsAreSet, setUpAccounts } from '../../engine/accounts.ts';
 import { asOwn } from '../../engine/own-transaction.ts';
-import { SqlSession, type Sql } from '../../engine/sql.ts';
+import { inSession, isAway, SqlSession, type Sql, type SqlTarget } from '../../engine/sql.ts';
 import type { Account, SecretsDocument } from '../../model/spec.ts';
+import { SecondOpinion } from '../../wire/second-opinion.ts';
 import { observe, settingsInForce, type InForce, type Observation } from './observe.ts';
 import { makeSlot, syncSlots } from './slots.ts';
 
@@ -77,16 +78,34 @@ export interface PostgresClient extends Sql {
 export const CHECKPOINT_MS = 600_000;
 
 export class SqlClient extends SqlSession implements PostgresClient {
+  readonly #target: SqlTarget;
+  readonly #secondOpinion = new SecondOpinion(isAway);
+
+  constructor(target: SqlTarget) {
+    super(target);
+    this.#target = target;
+  }
+
+  /** For what the agent asks again and again, and what is the same in every database. */
+  #poll<T>(ask: (sql: Sql) => Promise<T>): Promise<T> {
+    const { database = 'postgres', lateLogins } = this.#target;
+    if (database !== 'postgres' || lateLogins === undefined) return ask(this);
+    return this.#secondOpinion.ask(
+      () => ask(this),
+      () => inSession(new SqlSession({ ...this.#target, database: 'template1' }), ask),
+    );
+  }
+
   observe(): Promise<Observation> {
-    return observe(this);
+    return this.#poll(observe);
   }
 
   settingsInForce(superuser: Account): Promise<InForce> {
-    return settingsInForce(this, superuser);
+    return this.#poll((sql) => settingsInForce(sql, superuser));
   }
 
   accountsAreSet(secrets: SecretsDocument): Promise<boolean> {
-    return accountsAreSet(this, ownAccounts(secrets));
+    return this.#poll((sql) => accountsAreSet(sql, ownAccounts(secrets)));
   }
 
   setUpAccounts(secrets: SecretsDocument): Promise<void> {

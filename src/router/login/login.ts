@@ -129,7 +129,8 @@ export class ClientLogin implements Login {
       try {
         const after = await this.#factsOn(server);
         if (after?.print === before.print) {
-          if (after.print === generation.facts.print)
+          // The check never needs these settings, and a lock could keep their query waiting.
+          if (after.print === generation.facts.print && !this.isCheck)
             generation.initial ??= await readInitial(connection, signal);
           return connection;
         }

@@ -9,6 +9,7 @@ import type { SecureContextOptions } from 'node:tls';
 import type { CancelKeys } from '../../wire/cancel.ts';
 import { mockVerifier, parseVerifier, type ScramVerifier } from '../../wire/scram.ts';
 import { ClientError, type ServerAuth, type ServerConnection } from '../../wire/server.ts';
+import { CHECK_APPLICATION } from '../admin.ts';
 import { admission, type AccessRules } from './access.ts';
 import { ClientLogin, portableName, queryOf, type Generation, type LoginOptions } from './login.ts';
 import type { FactsQuery, LoginFacts } from './login-facts.ts';
@@ -97,7 +98,9 @@ export class Logins {
     if (!facts.canLogIn)
       throw new ClientError('28000', `role "${query.user}" is not permitted to log in`);
     // A pool takes the server's refusal for a sign that it has to share its other connections.
-    if (isCurrent && facts.isBarred && !facts.isSuperuser)
+    // The agent's check opens a connection of its own, and the server's refusal is no fault of the router.
+    const isCheck = parameters.get('application_name') === CHECK_APPLICATION && facts.monitors;
+    if (isCurrent && facts.isBarred && !facts.isSuperuser && !isCheck)
       throw new ClientError(
         '53300',
         'too many connections: the limit of the role or database is 0',

@@ -7,17 +7,21 @@ import { parseLsn, type Lsn } from '../../system/lsn.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
 import type { Backend } from './backend.ts';
-import { isFull, isUnreachable, RETRY_FULL_MS } from './refusals.ts';
+import { isFull, isOfDatabase, isUnreachable, RETRY_FULL_MS } from './refusals.ts';
 import { quoteLiteral } from '../../engine/quote.ts';
 import { FACTS_SQL, factsOf, type FactsQuery, type LoginFacts } from '../login/login-facts.ts';
 import { numbered } from '../../wire/own-settings.ts';
+import { ENDS_WITH_CLIENT, SecondOpinion } from '../../wire/second-opinion.ts';
 
 type Rows = (string | null)[][];
+type Connect = (signal: AbortSignal, database: string) => Promise<Backend>;
 
 /** A server that does not tell its position within this time is not used for reads. */
 const POSITION_MS = 1_000;
 /** After this time without an answer, the connection is closed. */
 const ANSWER_MS = 5_000;
+/** A connection to template1 takes new questions for this long. CREATE DATABASE waits 5 s for its end. */
+const VISIT_MS = 500;
 
 /**
  * On the primary, the end of the WAL that exists; on a replica, of the WAL that is visible to
@@ -34,8 +38,11 @@ const COUNT_EVERY_MS = 400;
 const ROOM = `select current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
   - coalesce(current_setting('reserved_connections', true), '0')::int - count(*)
   from pg_stat_get_activity(null) where backend_type = 'client backend'`;
+/** Whoever could replace this function could log in as anybody. */
+const FIND_VERIFIER = `select to_regproc('pgorbit.password_verifier')
+  from pg_namespace join pg_roles on pg_roles.oid = nspowner where nspname = 'pgorbit' and rolsuper`;
 const EXECUTE = 'execute facts';
-const SETTINGS = 'set plan_cache_mode = force_generic_plan; set jit = off';
+const SETTINGS = `set plan_cache_mode = force_generic_plan; set jit = off; set ${ENDS_WITH_CLIENT}`;
 
 /**
  * If the last record ends at a page boundary, the primary reports the position after the next page
@@ -54,8 +61,11 @@ export class Probe {
   isInRecovery: boolean | null = null;
   /** When position() first failed after the server's last answer. */
   #silentSince: number | null = null;
-  readonly #connect: (signal: AbortSignal) => Promise<Backend>;
+  readonly #connect: Connect;
   #backend: Promise<Backend> | null = null;
+  readonly #secondOpinion = new SecondOpinion(isUnreachable);
+  /** The connection to template1, while questions wait for it. */
+  #visit: { backend: Promise<Backend>; since: number; questions: number } | null = null;
   /** For each query in progress, its answer and that of the next one with the same text. */
   readonly #asked = new Map<string, { now: Promise<Rows>; next: Promise<Rows> | null }>();
   readonly #prepared = new WeakMap<Backend, Promise<unknown>>();
@@ -66,7 +76,7 @@ export class Probe {
   #refused: { error: unknown; until: number } = { error: null, until: 0 };
   #countedAt = performance.now();
 
-  constructor(connect: (signal: AbortSignal) => Promise<Backend>) {
+  constructor(connect: Connect) {
     this.#connect = connect;
   }
 
@@ -166,19 +176,27 @@ export class Probe {
 
   async #run(sql: string): Promise<Rows> {
     if (this.#closed) throw new PgorbitError('host-unreachable', 'the server is not used any more');
+    const inTemplate1 = (): Promise<Rows> => this.#inTemplate1(sql);
+    const rows = await this.#secondOpinion
+      .ask(() => this.#inPostgres(sql), inTemplate1)
+      .catch((error: unknown) => {
+        if (!isOfDatabase(error)) throw error;
+        return inTemplate1().catch(() => Promise.reject(error));
+      });
+    this.isLost = false;
+    this.#silentSince = null;
+    return rows;
+  }
+
+  async #inPostgres(sql: string): Promise<Rows> {
     if (performance.now() < this.#refused.until) throw this.#refused.error;
-    const opened = (this.#backend ??= this.#open());
+    const opened = (this.#backend ??= this.#open('postgres'));
     let backend: Backend | undefined;
     try {
-      const answer = opened.then(async (one) => {
-        backend = one;
-        if (sql.startsWith(EXECUTE)) await this.#prepare(one);
-        return one.run(numbered(one, sql));
-      });
-      const rows = await within(ANSWER_MS, answer);
-      this.isLost = false;
-      this.#silentSince = null;
-      return rows;
+      return await within(
+        ANSWER_MS,
+        opened.then((one) => this.#runOn((backend = one), sql)),
+      );
     } catch (error) {
       if (isFull(error)) this.#refused = { error, until: performance.now() + RETRY_FULL_MS };
       const isRefusal = error instanceof UpstreamError || error instanceof ClientError;
@@ -191,9 +209,37 @@ export class Probe {
     }
   }
 
+  async #inTemplate1(sql: string): Promise<Rows> {
+    const now = performance.now();
+    if (this.#visit === null || now - this.#visit.since > VISIT_MS)
+      this.#visit = { backend: this.#open('template1'), since: now, questions: 0 };
+    const visit = this.#visit;
+    visit.questions += 1;
+    try {
+      return await within(
+        ANSWER_MS,
+        visit.backend.then((one) => this.#runOn(one, sql)),
+      );
+    } finally {
+      visit.questions -= 1;
+      if (visit.questions === 0) {
+        if (this.#visit === visit) this.#visit = null;
+        visit.backend.then(
+          (one) => one.terminate(),
+          () => undefined,
+        );
+      }
+    }
+  }
+
+  async #runOn(backend: Backend, sql: string): Promise<Rows> {
+    if (sql.startsWith(EXECUTE)) await this.#prepare(backend);
+    return backend.run(numbered(backend, sql));
+  }
+
   #prepare(backend: Backend): Promise<unknown> {
     const prepare = async (): Promise<unknown> => {
-      const [[found] = []] = await backend.run("select to_regproc('pgorbit.password_verifier')");
+      const [[found] = []] = await backend.run(FIND_VERIFIER);
       if (found != null) return backend.run(`prepare facts as ${FACTS_SQL}`);
       throw new ClientError('57P03', 'the agent has not set up the database "postgres" yet');
     };
@@ -205,8 +251,8 @@ export class Probe {
     return this.#prepared.get(backend)!;
   }
 
-  async #open(): Promise<Backend> {
-    const backend = await this.#connect(AbortSignal.timeout(ANSWER_MS));
+  async #open(database: string): Promise<Backend> {
+    const backend = await this.#connect(AbortSignal.timeout(ANSWER_MS), database);
     backend.run(SETTINGS).catch(() => backend.close());
     return backend;
   }

@@ -24,6 +24,10 @@ const SERVER = 'server';
 export const isFull = (error: unknown): error is UpstreamError =>
   error instanceof UpstreamError && error.state === '53300';
 
+/** Whether the database's own privileges or connection limit have refused a login. */
+export const isOfDatabase = (error: unknown): boolean =>
+  error instanceof UpstreamError && error.error.others?.['R'] === 'CheckMyDatabase';
+
 export class Refusals {
   /** The manifest's limits, with this worker's share of the connections. */
   configured: readonly RouterLimit[] = [];

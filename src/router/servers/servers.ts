@@ -69,8 +69,12 @@ export interface ServersOptions {
   maxLagMs: number;
   /** A connection that has been unused for this long is closed. By default it stays open. */
   unusedMs?: number;
-  /** Opens a connection for the router's own queries. */
-  probe: (server: ServerAddress, signal: AbortSignal) => Promise<ClientConnection>;
+  /** Opens a connection for the router's own queries, by default to the database postgres. */
+  probe: (
+    server: ServerAddress,
+    signal: AbortSignal,
+    database?: string,
+  ) => Promise<ClientConnection>;
 }
 
 /** Opens connections of one kind: for one user, one database and equal startup parameters. */
@@ -367,7 +371,10 @@ export class Servers {
       pool,
       forAdmins,
       reserve: new BackendPool(Infinity),
-      probe: new Probe(async (signal) => new Backend(await this.#options.probe(address, signal))),
+      probe: new Probe(
+        async (signal, database) =>
+          new Backend(await this.#options.probe(address, signal, database)),
+      ),
       senders: new Map(),
       base: BigInt(this.#restores) << 64n,
       position: 0n,
