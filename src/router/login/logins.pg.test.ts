@@ -68,6 +68,8 @@ describe.each(suiteVersions(18))('logins through a router to PostgreSQL %i', (ve
       return value(client, 'select pg_backend_pid()').finally(() => client.end());
     };
     const before = await processOfLogin();
+    // A connection is free only after the router has reset it.
+    await expect.poll(() => router.servers.table()).toMatchObject([{ free: 1 }]);
     const user = `${UNDO_ROLE_PREFIX}1`;
     await admin.query(`create role ${user} login ${quickPassword('undo')};
       grant connect on database postgres to ${user}; grant bob to ${user};
