@@ -4,6 +4,8 @@ import {
   mkdirSync,
   readdirSync,
   readFileSync,
+  rmSync,
+  statfsSync,
   statSync,
   watch,
   writeFileSync,
@@ -13,6 +15,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import { TestS3 } from '../src/backup/testing/s3-server.ts';
 import { postgresProcessesIn } from '../src/engine/fence.ts';
 import { PgorbitError } from '../src/system/errors.ts';
+import { memberDir } from '../src/system/home.ts';
 import { giveTo, postgresOsUser } from '../src/system/os-user.ts';
 import { isRoot } from '../src/system/paths/trust.ts';
 import { lockFolder, ownerOf } from '../src/system/process-lock.ts';
@@ -295,9 +298,9 @@ describe.skipIf(!isRoot())(
       const refusal = async (...args: string[]): Promise<string> =>
         (await cluster.cli('restore', '--yes', ...args)).stderr;
       await leave(250);
-      expect(await refusal(...DELTA)).toContain('the restored data need');
+      expect(await refusal(...DELTA)).toContain('the restore does not fit');
       await leave(450);
-      expect(await refusal('--in-place')).toContain('the restored data need');
+      expect(await refusal('--in-place')).toContain('the restore does not fit');
       await restore(...DELTA, '--at', time);
       await expectWhole('a b c');
       expect(await identityOf('still', dir)).toBe(before);
@@ -331,7 +334,7 @@ describe.skipIf(!isRoot())(
     async function expectRefusal(words: RegExp): Promise<void> {
       const { pid } = await cluster.primary();
       const { stderr } = await cluster.cli('restore', '--yes', ...DELTA);
-      expect(stderr).toContain('the restored data need');
+      expect(stderr).toContain('the restore does not fit');
       expect(stderr).toMatch(words);
       expect(await cluster.primary()).toMatchObject({ pid });
     }
@@ -364,7 +367,7 @@ groups:
 
     test('refuses WAL that has no checkpoint at which the replay could remove it', async () => {
       await write(segments(20));
-      await expectRefusal(/keeps up to 3\d\d MB of WAL/);
+      await expectRefusal(/ 3\d\d MB of WAL/);
     });
 
     test('refuses data that grow too much on the way to the target', async () => {
@@ -373,13 +376,38 @@ groups:
         ...names.map((name) => `create database ${name} strategy file_copy`),
         ...names.map((name) => `drop database ${name}`),
       ]);
-      await expectRefusal(/adds up to [23]\d\d MB of data/);
+      await expectRefusal(/ [23]\d\d MB that the replay adds/);
     });
 
     test('replays more WAL than the disk has room for', async () => {
       await write(segments(40, 'checkpoint'));
       await restore(...DELTA);
       await expectWhole('x x x');
+    });
+
+    test.for([
+      ['before the files are written', 0],
+      ['during the replay', 60],
+    ] as const)('goes on when room is made, if the disk fills %s', async ([, free]) => {
+      await write(segments(8));
+      const before = (await notes())!;
+      const dir = join(memberDir(cluster.home, 'test', 'h1', 'main', 'n1'), 'restoring');
+      const refusal = (): PgorbitError => new PgorbitError('locked', 'a job is running');
+      const lock = await lockFolder(dir, { file: 'job.json', details: {}, mode: 0o700, refusal });
+      const running = cluster.start(['restore', ...DELTA, '--yes']);
+      await expect.poll(async () => (await readMarker(join(disk, 'n1')))?.incarnation).toBe(0);
+      // The restore deletes the files that it rewrites, and would find their room.
+      if (free === 0) rmSync(join(disk, 'n1/data/base/1'), { recursive: true });
+      const { blocks, bavail, bsize } = statfsSync(disk);
+      const size = (blocks - bavail) * bsize + free * 2 ** 20;
+      await mustRun('mount', ['-o', `remount,size=${size}`, disk]);
+      await lock.release();
+      const { stderr } = await running.ended;
+      expect(stderr).toMatch(/no room|no space|is full/i);
+      expect(stderr).toContain('the agent keeps trying');
+      await mustRun('mount', ['-o', 'remount,size=2g', disk]);
+      await expectWhole(before);
+      console.log(stderr);
     });
   },
 );

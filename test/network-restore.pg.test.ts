@@ -42,7 +42,7 @@ describe.skipIf(whyNot !== null)(`a restore in place on a network volume${skippe
     const { stderr } = await cluster.cli('restore', '--in-place', '--yes', '--to', 'a');
     await rm(filler);
     await runProgram('sync', ['-f', cluster.volume]);
-    expect(stderr).toMatch(/need \d+ MB in storage:/);
+    expect(stderr).toMatch(/needs \d+ MB on storage:/);
     await expect.poll(asides, SOON).toEqual([]);
     await expectWhole('a b');
   });

@@ -21,14 +21,16 @@ export interface Sharing {
 }
 
 /** Hosts are on one machine if they have the same address, or loopback addresses. */
-export function sharingOf({ hosts, groups }: ClusterSpec, host: string): Sharing {
-  const machineOf = (name: string): string => {
-    const address = hosts[name]?.address.toLowerCase() ?? '';
-    return isLoopback(address) ? 'localhost' : address;
-  };
+export function machineOf({ hosts }: ClusterSpec, host: string): string {
+  const address = hosts[host]?.address.toLowerCase() ?? '';
+  return isLoopback(address) ? 'localhost' : address;
+}
+
+export function sharingOf(spec: ClusterSpec, host: string): Sharing {
+  const { groups } = spec;
   const claims = Object.values(groups).flatMap(({ members, memory }) =>
     Object.values(members)
-      .filter((one) => one.role !== 'logger' && machineOf(one.host) === machineOf(host))
+      .filter((one) => one.role !== 'logger' && machineOf(spec, one.host) === machineOf(spec, host))
       .map(() => (typeof memory === 'number' ? memory : 0)),
   );
   return {

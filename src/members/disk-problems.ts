@@ -2,6 +2,7 @@
 import { formatBytes } from '../common/units.ts';
 import { DISK_READ_ONLY, type DiskSpace, type DiskUsage } from '../model/disk.ts';
 import type { Finding } from './postgres/problems.ts';
+import { makeRoom } from '../model/space.ts';
 
 /** The replication slot that keeps the most WAL. */
 export interface WalHolder {
@@ -45,8 +46,7 @@ export function diskProblem(
   space: DiskSpace,
   usage: DiskUsage | null,
   holder: WalHolder | null,
-  isLogger = false,
-  isOfWal = false,
+  { isLogger = false, isOfWal = false, hasAside = false } = {},
 ): Finding {
   const disk = isOfWal ? 'the disk of its WAL' : 'the disk';
   const free = `${formatBytes(space.freeBytes)} of ${formatBytes(space.totalBytes)}`;
@@ -61,7 +61,10 @@ export function diskProblem(
   const taken = usage === null ? '' : ` (${takenBy(space, usage, held)})`;
   const hint = isLogger
     ? 'free space on it, enlarge it, or lower `logger.keep` in the manifest, but delete no WAL yourself'
-    : `free space on it or enlarge it, but delete nothing in pg_wal${held === null ? '' : `; ${remedyFor(held)}`}`;
+    : makeRoom('free space on it or enlarge it, but delete nothing in pg_wal', {
+        hasAside,
+        otherwise: held === null ? undefined : remedyFor(held),
+      });
   return shortage === 'full'
     ? {
         code: 'disk-full',

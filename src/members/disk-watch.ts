@@ -9,6 +9,7 @@ import type { MemberBase } from './base.ts';
 import { diskProblem, isLow, READ_ONLY, type Shortage, type WalHolder } from './disk-problems.ts';
 import { compareProblems } from './postgres/problems.ts';
 import { WAL_FILE } from '../volume/wal-disk/marks.ts';
+import { hasReplaced } from '../model/restore.ts';
 
 const EVERY_MS = 1_000;
 const READ_ONLY_ROUNDS = 3;
@@ -90,7 +91,10 @@ export class DiskWatch {
     const full = [space, this.#walSpace].some(
       (one) => one !== null && one.freeBytes < this.segmentBytes * (wasFull ? 2 : 1) + MB,
     );
-    this.#space = space === null ? undefined : { ...space, full };
+    this.#space =
+      space === null
+        ? undefined
+        : { ...space, full, ...(this.#walSpace && { wal: this.#walSpace }) };
     const wasExhausted = this.#isExhausted;
     this.#isExhausted = space !== null && space.freeBytes < (wasExhausted ? 2 : 1) * MB;
     const shortage = this.#judge();
@@ -136,10 +140,11 @@ export class DiskWatch {
         : this.#space;
     // Clones share their blocks, so their sizes do not add up.
     const usage = this.#member().place.storage === 'local' && !isOfWal ? this.#usage : null;
-    const isLogger = this.#member().orders.record.role === 'logger';
+    const { record } = this.#member().orders;
+    const facts = { isLogger: record.role === 'logger', isOfWal, hasAside: hasReplaced(record) };
     this.#problems =
       shortage && space
-        ? [{ ...diskProblem(shortage, space, usage, this.walHolder, isLogger, isOfWal), since }]
+        ? [{ ...diskProblem(shortage, space, usage, this.walHolder, facts), since }]
         : [];
   }
 

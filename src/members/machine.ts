@@ -26,7 +26,7 @@ import type { Account } from '../system/account.ts';
 import { activityOf, blockedChildOf } from '../system/activity.ts';
 import { findCgroup, openCgroup } from '../system/cgroup.ts';
 import { CLOCK } from '../system/clock.ts';
-import { diskSpace, isOnReadOnlyDisk } from '../system/disk-space.ts';
+import { isOnReadOnlyDisk, measureDisk } from '../system/disk-space.ts';
 import { exists, KeptReads } from '../system/durable.ts';
 import { ifMissing, PgorbitError } from '../system/errors.ts';
 import { readTail, removeTree } from '../system/files.ts';
@@ -99,6 +99,7 @@ import {
   requireWholeWal,
 } from '../volume/wal-disk/marks.ts';
 import { disownWal, isCutShort, moveWal, settleMove } from '../volume/wal-disk/move.ts';
+import type { DiskSpace } from '../model/disk.ts';
 
 const kept = new KeptReads();
 
@@ -138,7 +139,7 @@ export const MACHINE = {
   setFenced,
   readSpace,
   /** The space of the file system on which a path is, or would be created. */
-  diskSpace,
+  diskSpace: (path: string): Promise<DiskSpace> => measureDisk(path),
   isReadOnly: (dir: string, file = MARKER_FILE): Promise<boolean> =>
     isOnReadOnlyDisk(join(dir, file)),
   withRoom,

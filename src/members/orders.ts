@@ -14,6 +14,7 @@ import type { Machine } from './machine.ts';
 import { type AddressBook } from '../system/addresses.ts';
 import type { StorageHost } from '../model/images.ts';
 import type { RoutedRules } from '../engine/routed-rules.ts';
+import type { Reported } from '../model/space.ts';
 
 /** A member's right to accept writes on local storage. */
 export interface MemberLease {
@@ -44,6 +45,8 @@ export interface MemberEnvironment {
    * primary. The agent gets no new orders while its disk hangs.
    */
   replaced?: (term: number) => boolean;
+  /** The other members of its group, as the leading agent's status shows them. */
+  others?: () => Reported[];
   /**
    * Whether the agent has the current documents of the cluster, not only those that it had stored
    * before it was restarted.

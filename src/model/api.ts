@@ -50,6 +50,7 @@ import { upgradeStatus } from './upgrade.ts';
 import { healthReason, type SilenceCause } from './health.ts';
 import { envelope } from './operation.ts';
 import { zoneOutlook } from './zones.ts';
+import { memberDisks } from './disk.ts';
 
 export type { ClusterEdit, NewMember } from './requests.ts';
 
@@ -185,7 +186,7 @@ const memberStatus = object({
   synchronous: boolean,
   pendingRestart: described(texts, 'settings that wait for a restart'),
   derivedSettings: optional(
-    described(list(derivedSetting), "what follows from the group's `memory`"),
+    described(list(derivedSetting), "what follows from the group's `memory` and from its disks"),
   ),
   /** Present from `pgorbit stop` until `pgorbit start`, in ISO 8601 format. */
   stoppedSince: optional(described(text, 'the time of `pgorbit stop`, until `pgorbit start`')),
@@ -193,6 +194,9 @@ const memberStatus = object({
   promote: optional(described(boolean, 'false if it never becomes the primary')),
   reads: optional(described(boolean, 'false if it gets no reads')),
   diskFreeBytes: optional(described(number, 'on the disk of its data, if that is known')),
+  disk: optional(
+    described(memberDisks, 'the file systems of its data and, with `wal`, of its WAL'),
+  ),
   crash: optional(described(crash, 'the last crash of its server since its agent has started')),
   /** Present until the running server has carried out a requested reload. */
   reloading: flag,

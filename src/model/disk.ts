@@ -1,5 +1,5 @@
 /** The space on the disk that has a member's data. All sizes are in bytes. */
-import { boolean, number, object, optional, type TypeOf } from './schema.ts';
+import { boolean, number, object, optional, text, type TypeOf } from './schema.ts';
 
 /** What a member's files take. */
 const diskUsage = object({
@@ -13,10 +13,22 @@ const diskUsage = object({
 });
 export type DiskUsage = TypeOf<typeof diskUsage>;
 
-export const diskReport = object({
+const spaceFields = {
   /** What PostgreSQL may still write. pgorbit's reserve does not count as free. */
   freeBytes: number,
   totalBytes: number,
+  /** Equal for two paths on one file system of one machine. */
+  id: optional(text),
+};
+const diskSpace = object(spaceFields);
+export type DiskSpace = TypeOf<typeof diskSpace>;
+
+/** `wal` is present if the WAL is outside the data directory. */
+const disksFields = { ...spaceFields, wal: optional(diskSpace) };
+export const memberDisks = object(disksFields);
+
+export const diskReport = object({
+  ...disksFields,
   /** Whether there is no room for another WAL segment. */
   full: boolean,
   /** What a new copy of this member would take, without WAL. It may be some minutes old. */
@@ -28,5 +40,3 @@ export type DiskReport = TypeOf<typeof diskReport>;
 
 /** The code of the problem of a member whose file system can't be written. */
 export const DISK_READ_ONLY = 'disk-read-only';
-
-export type DiskSpace = Pick<DiskReport, 'freeBytes' | 'totalBytes'>;

@@ -180,3 +180,10 @@ export type { RestoreAction } from './requests.ts';
 
 /** In a copy with only some databases, all roles have this setting with the name of its source. */
 export const PARTIAL_COPY_OF = 'pgorbit.partial_copy_of';
+
+/** Whether `restore --discard` would delete data of this member. */
+export const hasReplaced = ({
+  replaced = [],
+}: {
+  replaced?: readonly unknown[] | undefined;
+}): boolean => replaced.length > 0;

@@ -1,7 +1,8 @@
 /** Reads the space of a file system, and waits for it. */
 import { dirname } from 'node:path';
 import { errnoOf, isFull } from './errors.ts';
-import { open, statfs } from './paths/fs.ts';
+import { open, stat, statfs } from './paths/fs.ts';
+import { bootId } from './proc.ts';
 import { sleep } from './lifecycle.ts';
 
 const RETRY_MS = 500;
@@ -16,6 +17,27 @@ export async function diskSpace(path: string): Promise<{ freeBytes: number; tota
     return diskSpace(dirname(path));
   }
 }
+
+/** Like diskSpace(), with an `id` that two paths share only if they are on one file system. */
+export async function measureDisk(
+  path: string,
+): Promise<{ id: string; freeBytes: number; totalBytes: number }> {
+  try {
+    const { dev } = await stat(path);
+    return { id: `${bootId()}/${dev}`, ...(await diskSpace(path)) };
+  } catch (error) {
+    if (errnoOf(error) !== 'ENOENT' || dirname(path) === path) throw error;
+    return measureDisk(dirname(path));
+  }
+}
+
+/** For the account of space (model/space.ts). */
+export const diskAt = async (
+  path: string,
+): Promise<Awaited<ReturnType<typeof measureDisk>> & { place: string }> => ({
+  ...(await measureDisk(path)),
+  place: `the disk of ${path}`,
+});
 
 /**
  * Whether the file system of an existing file is read-only. After an error, ext4 keeps the flags of

@@ -3,7 +3,7 @@
  * and its crash recovery fails for the same reason. So a ballast file reserves space that can be
  * released, and there are levels at which pgorbit warns or refuses new clones.
  */
-import { join, dirname } from 'node:path';
+import { join } from 'node:path';
 import { lstat, rm, statfs } from '../system/paths/fs.ts';
 import { errnoOf, ifMissing, isFull, PgorbitError } from '../system/errors.ts';
 import { complaint, run, type CommandResult } from './command.ts';
@@ -118,36 +118,3 @@ async function ballastBytes(path: string): Promise<number> {
   const found = await lstat(join(path, BALLAST_FILE)).catch(ifMissing(null));
   return found === null ? 0 : found.blocks * 512;
 }
-
-/** What a restore leaves free, for what was not counted and for the server that still runs. */
-const SPARE = { share: 0.1, bytes: 256 * 2 ** 20 };
-
-/**
- * @param replay what a replay accounts for among the bytes
- * @throws `volume-full` unless `bytes` of restored data fit beside the present ones
- */
-export function requireFree(
-  dir: string,
-  bytes: number,
-  free: number,
-  replay?: { walBytes: number; growthBytes: number },
-): void {
-  const needed = withSpare(bytes);
-  const mb = (size: number): string => `${Math.ceil(size / 2 ** 20)} MB`;
-  const ofReplay =
-    replay === undefined
-      ? ''
-      : `. The replay keeps up to ${mb(replay.walBytes)} of WAL there, and adds up to ${mb(replay.growthBytes)} of data; a backup that is closer to the target has less to replay`;
-  if (free < needed)
-    throw new PgorbitError(
-      'volume-full',
-      `the restored data need ${mb(needed)} in ${dirname(dir)}, where ${mb(free)} are free`,
-      { hint: `free some space, for example with \`pgorbit restore --discard\`${ofReplay}` },
-    );
-}
-
-const withSpare = (bytes: number): number => bytes * (1 + SPARE.share) + SPARE.bytes;
-
-/** Whether requireFree() would accept it. */
-export const hasRoomFor = (bytes: number, free: number): boolean =>
-  free >= withSpare(Math.max(0, bytes));

@@ -75,6 +75,7 @@ export const BEFORE_RELEASE = {
     'test/histories.',
     'restore-histories',
     'undo-random',
+    'small-disks',
     'random-code',
   ],
   'earlier-releases': ['earlier-releases'],

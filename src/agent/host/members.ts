@@ -3,7 +3,7 @@
  * goal in its orders. This file derives those orders from the cluster's documents.
  */
 import { LostClients } from '../../engine/lost-clients.ts';
-import type { DetachedStandby, StatusDocument } from '../../model/api.ts';
+import type { DetachedStandby, GroupStatus, StatusDocument } from '../../model/api.ts';
 import { detachingError, mustBeFree, secretsAfter } from './detaching.ts';
 import { PgorbitError, type ErrorReport } from '../../system/errors.ts';
 import { hasOneHost, Leases } from './lease.ts';
@@ -408,6 +408,8 @@ export class HostMembers {
     if (view.cluster === null || view.secrets === null) return;
     const { place, ...storage } = await this.#settle(spec, view.cluster.document.id, group, member);
     if (group.memory !== undefined) orders.sizing = await this.#sizing.of(spec, group, place);
+    const shown = (): GroupStatus | undefined =>
+      this.#options.status()?.groups.find(({ name }) => name === record.group);
     const environment = {
       machine: MACHINE,
       account,
@@ -417,12 +419,8 @@ export class HostMembers {
       tell,
       lease: this.leases.of(record.group, member.name),
       superseded: this.#options.superseded,
-      replaced: (term: number) =>
-        this.#options
-          .status()
-          ?.groups.some(
-            (one) => one.name === record.group && one.term > term && one.primary !== member.name,
-          ) === true,
+      replaced: (term: number) => (shown()?.term ?? 0) > term && shown()?.primary !== member.name,
+      others: () => shown()?.members.filter(({ name }) => name !== member.name) ?? [],
       current: () => this.#current && view.obstacle(record.group) === null,
     };
     const detached = await detachmentFrom(place);

@@ -50,6 +50,7 @@ import { wrongClock } from '../../decide/health/clocks.ts';
 import { lockReasons } from '../../decide/health/locks.ts';
 import { slotsOf, waitingConsumers } from '../../decide/health/slots.ts';
 import { archiverIndex, archiversOf, repositoriesOf } from '../../model/repositories.ts';
+import type { DiskReport } from '../../model/disk.ts';
 
 export function statusOf(input: StatusInput): StatusDocument {
   const groups = Object.values(input.document?.spec.groups ?? {}).map((spec) =>
@@ -268,7 +269,7 @@ function memberStatus(
     lagMs: isPrimary ? 0 : isCutOff ? null : (report?.lagMs ?? null),
     upstream: followed,
     ...(report?.crash && { crash: report.crash }),
-    ...(report?.disk && { diskFreeBytes: report.disk.freeBytes }),
+    ...(report?.disk && diskStatus(report.disk)),
     retainedBytes: isPrimary ? null : (upstream?.retained[slotName(member.name)] ?? null),
     // A standby site keeps its record of voters, but they count only when it is the primary site
     // again.
@@ -283,6 +284,16 @@ function memberStatus(
     error: isPast ? null : (report?.error ?? null),
   };
 }
+
+const diskStatus = ({
+  freeBytes,
+  totalBytes,
+  id,
+  wal,
+}: DiskReport): Pick<MemberStatus, 'diskFreeBytes' | 'disk'> => ({
+  diskFreeBytes: freeBytes,
+  disk: { freeBytes, totalBytes, ...(id !== undefined && { id }), ...(wal && { wal }) },
+});
 
 function repositoryStatus(
   to: string,

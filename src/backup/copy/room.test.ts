@@ -10,16 +10,20 @@ test.skipIf(process.getuid?.() !== 0)(
   async () => {
     const dir = smallDisk(10);
     const writing = (megabytes: number, waits: boolean) =>
-      watchingRoom(dir, 'make room', new AbortController().signal, async (signal) => {
-        appendFileSync(join(dir, 'file'), Buffer.alloc(megabytes * 1024 ** 2));
-        if (waits) await once(signal, 'abort');
-        signal.throwIfAborted();
-        return 'done';
-      });
+      watchingRoom(
+        { work: 'copy', folder: dir, advice: { hasAside: false } },
+        new AbortController().signal,
+        async (signal) => {
+          appendFileSync(join(dir, 'file'), Buffer.alloc(megabytes * 1024 ** 2));
+          if (waits) await once(signal, 'abort');
+          signal.throwIfAborted();
+          return 'done';
+        },
+      );
     expect(await writing(9.25, false)).toBe('done');
     await expect(writing(0.5, true)).rejects.toMatchObject({
       code: 'volume-full',
-      hint: 'make room',
+      hint: 'free some space there',
     });
     expect(statfsSync(dir).bavail).toBeGreaterThan(0);
   },

@@ -18,7 +18,6 @@ import {
   oidOf,
 } from './catalogs/rows.ts';
 import { CONCERNS_MORE, HAS_INFO, parseEnding, type Ending } from './ending.ts';
-import type { Growth } from './growth.ts';
 import { parseMark, type Mark } from './mark.ts';
 import { Work, type Tally } from './work.ts';
 
@@ -43,7 +42,6 @@ export interface Following {
   /** The start of the current record. */
   position: () => Lsn;
   onCommit: (commit: Commit) => void;
-  growth?: Growth | undefined;
 }
 
 const [XLOG, XACT, STORAGE, DBASE, RELMAP, HEAP2, HEAP, MESSAGE] = [0, 1, 2, 4, 7, 9, 10, 21];
@@ -62,8 +60,6 @@ const HEAP_ACTIONS: readonly Action[] = [
   'in-place',
 ];
 const MULTI_INSERT = 5;
-/** XLOG_FPI. The images that are written for hint bits have another number. */
-const PAGE_IMAGE = 0xb;
 const [COMMIT, PREPARE, COMMIT_PREPARED, ABORT_PREPARED] = [0, 1, 3, 4];
 const [FILE_COPY, WAL_LOG] = [0, 1];
 const STORAGE_TRUNCATE = 2;
@@ -97,13 +93,10 @@ export class Follower {
   /** @throws LostTrack; PgorbitError `wal-invalid` */
   take(view: DataView, at: number): void {
     const rmid = view.getUint8(at + 17);
-    const { growth } = this.#options;
-    if (WANTED[rmid] === 0 && growth === undefined) return;
+    if (WANTED[rmid] === 0) return;
     const record = this.#record;
     const why = record.read(view, at, view.getUint32(at, true));
     if (why !== null) throw malformed(this.#options.position(), why, 'run `pgorbit backup verify`');
-    growth?.take(record, rmid === XLOG && view.getUint8(at + 16) >> 4 === PAGE_IMAGE);
-    if (WANTED[rmid] === 0) return;
     const xid = view.getUint32(at + 4, true);
     const info = view.getUint8(at + 16);
     const kind = (info >> 4) & 7;
@@ -230,7 +223,7 @@ export class Follower {
 
   #conclude(ending: Ending, commits: boolean): void {
     const { files, uncommitted } = this.#base;
-    const { position, consistentAt, onCommit, growth } = this.#options;
+    const { position, consistentAt, onCommit } = this.#options;
     if (this.#catalogs === null && position() >= consistentAt)
       this.#catalogs = new Catalogs(files, uncommitted, (xid, change) => {
         if (this.#isOlderThanBackup(xid)) this.#note(xid, change);
@@ -246,10 +239,7 @@ export class Follower {
       rows += work.rows;
       isNotable ||= this.#isNotable(work);
     }
-    for (const { database, number } of ending.unlinked) {
-      files.forget(database, number);
-      growth?.forget(database, number);
-    }
+    for (const { database, number } of ending.unlinked) files.forget(database, number);
     const [catalogs, isPartial] = [this.#catalogs, this.#isOlderThanBackup(ending.xids[0]!)];
     if (!commits || catalogs === null || !(isNotable || isPartial || rows >= this.leastRows))
       return;

@@ -22,7 +22,7 @@ export interface Leg {
   chain: Chain;
 }
 
-export interface Pass extends Pick<Following, 'onCommit' | 'growth'> {
+export interface Pass extends Pick<Following, 'onCommit'> {
   leastRows: number;
   /** The positions of the first and the last commit that are wanted. */
   from?: Lsn | undefined;
@@ -43,7 +43,7 @@ const unreadable = (what: string): PgorbitError =>
 export async function readLeg(
   system: SystemFolder,
   leg: Leg,
-  { from = 0n, to, leastRows, onCommit, growth }: Pass,
+  { from = 0n, to, leastRows, onCommit }: Pass,
   { signal, onProgress }: Search,
 ): Promise<Lsn> {
   const { info, chain } = leg;
@@ -51,7 +51,6 @@ export async function readLeg(
   onProgress?.(`the catalogs of backup ${info.label}`);
   const follower: Follower = new Follower({
     onCommit,
-    growth,
     base: await loadCatalogs(system, info, signal),
     consistentAt: parseLsn(info.stopLsn),
     position: () => walker.last,

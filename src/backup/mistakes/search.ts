@@ -1,13 +1,12 @@
 /** Finds the transactions that have destroyed data, in the present history of a repository. */
 import type { BackupInfo } from '../../contract/backups.ts';
 import type { Mistake, MistakeList } from '../../model/mistake.ts';
-import { compareLsn, formatLsn, type Lsn, parseLsn } from '../../system/lsn.ts';
+import { compareLsn, formatLsn, type Lsn } from '../../system/lsn.ts';
 import { readComplete } from '../archive/complete.ts';
 import type { SystemFolder } from '../repository.ts';
 import type { Search } from '../restore/locate.ts';
 import { LostTrack } from './catalogs/catalogs.ts';
 import type { Commit } from './follower.ts';
-import { Growth } from './growth.ts';
 import { formatId, parseId } from './id.ts';
 import { judge, type Filter } from './judge.ts';
 import {
@@ -33,8 +32,6 @@ interface Found {
   mistakes: Mistake[];
   count: number;
   end: Lsn;
-  /** By about how many bytes the data grow at most after the backup; 0 without `to`. */
-  growth: number;
 }
 
 /**
@@ -52,12 +49,9 @@ const collect = (
   goingBack(line, first, async (leg, canGoBack) => {
     const mistakes: Mistake[] = [];
     let count = 0;
-    const growth = wanted.to === undefined ? undefined : new Growth();
     const onCommit = (commit: Commit): void => {
       if (commit.marks.length > 0 && wanted.to === undefined)
         applyMarks(commit.marks, [...earlier, ...mistakes]);
-      // What has grown until then is in the backup that is restored.
-      if (commit.lsn < parseLsn(first.info.startLsn)) growth?.reset();
       if (!wanted.has(commit)) return;
       if (commit.isPartial && canGoBack) throw new LostTrack();
       const mistake = judge(commit, leg.chain.history, wanted);
@@ -65,9 +59,9 @@ const collect = (
       count += 1;
       if (mistakes.push(mistake) > MOST_LISTED) mistakes.shift();
     };
-    const pass = { ...wanted, leastRows: wanted.rows, onCommit, growth };
+    const pass = { ...wanted, leastRows: wanted.rows, onCommit };
     const end = await readLeg(line.system, leg, pass, search);
-    return { mistakes, count, end, growth: growth?.peak ?? 0 };
+    return { mistakes, count, end };
   });
 
 /**
@@ -140,12 +134,12 @@ export async function findMistakes(
   system: SystemFolder,
   typed: readonly string[],
   search: Search,
-): Promise<{ mistakes: Mistake[]; growth: number }> {
+): Promise<Mistake[]> {
   const points = typed.map(parseId).sort((a, b) => compareLsn(a.lsn, b.lsn));
   const ids = [...new Set(points.map(formatId))];
   const line = await lineOf(system);
   const positions = new Set(points.map(({ lsn }) => lsn));
-  const { mistakes, growth } = await collect(
+  const { mistakes } = await collect(
     line,
     await legFor(line, ids),
     { rows: 1, from: points[0]!.lsn, to: points.at(-1)!.lsn, has: ({ lsn }) => positions.has(lsn) },
@@ -153,11 +147,11 @@ export async function findMistakes(
   );
   const unknown = ids.find((id) => !mistakes.some((one) => one.id === id));
   if (unknown !== undefined) throw unknownId(unknown);
-  return { mistakes: mistakes.toReversed(), growth };
+  return mistakes.toReversed();
 }
 
 export const findMistake = async (
   system: SystemFolder,
   id: string,
   search: Search,
-): Promise<Mistake> => (await findMistakes(system, [id], search)).mistakes[0]!;
+): Promise<Mistake> => (await findMistakes(system, [id], search))[0]!;

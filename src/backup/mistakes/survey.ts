@@ -10,7 +10,6 @@ import type { Search } from '../restore/locate.ts';
 import { LostTrack } from './catalogs/catalogs.ts';
 import { ATTRIBUTE, CLASS, LARGE_OBJECT, nameOf, oidOf, encodingOf } from './catalogs/rows.ts';
 import type { Commit } from './follower.ts';
-import { Growth } from './growth.ts';
 import { parseId } from './id.ts';
 import { awaitArchived, goingBack, legFor, lineOf, unknownId } from './line.ts';
 import { removedFrom, versionsOf } from './losses.ts';
@@ -216,7 +215,7 @@ export async function survey(
   system: SystemFolder,
   question: Question,
   search: Search,
-): Promise<{ surveyed: Surveyed[]; growth: number }> {
+): Promise<Surveyed[]> {
   const { mistakes, parents, flushed } = question;
   const ids = mistakes.map(({ id }) => id).toReversed();
   const [from, last] = [parseId(ids[0]!).lsn, parseId(ids.at(-1)!).lsn];
@@ -225,19 +224,15 @@ export async function survey(
   const first = await legFor(line, ids);
   return goingBack(line, first, async (leg, canGoBack) => {
     const surveyor = new Surveyor(question);
-    const growth = new Growth();
-    let peak = 0;
     const onCommit = (commit: Commit): void => {
-      if (commit.lsn < parseLsn(first.info.startLsn)) growth.reset();
-      if (commit.lsn === last) peak = growth.peak;
       if (commit.lsn >= from && commit.isPartial && canGoBack) throw new LostTrack();
       surveyor.take(commit);
     };
     const to = parents.length > 0 ? undefined : last;
-    const end = await readLeg(system, leg, { from, to, leastRows: 0, onCommit, growth }, search);
+    const end = await readLeg(system, leg, { from, to, leastRows: 0, onCommit }, search);
     const surveyed = surveyor.finish(end >= flushed);
     const absent = ids.find((id) => !surveyed.some(({ mistake }) => mistake.id === id));
     if (absent !== undefined) throw unknownId(absent);
-    return { surveyed, growth: peak };
+    return surveyed;
   });
 }

@@ -60,7 +60,7 @@ it.each(installedVersions())(
       for (const text of texts) {
         const target = parseTarget(text);
         const verdict = await checkRestorable(system, info, target, QUIET);
-        const space = await measureReplay(system, verdict, target, new Map(), QUIET);
+        const space = await measureReplay(system, verdict, target, QUIET);
         // The size of a database includes its maps and caches.
         expect(Math.abs(space.growthBytes - bytes), text).toBeLessThan(1.5 * MB);
         expect(Math.abs(space.dataBytes - info.bytes)).toBeLessThan(MB);

@@ -14,6 +14,9 @@ import { damaged } from '../info.ts';
 import type { SystemFolder } from '../repository.ts';
 import type { Verdict } from '../verify.ts';
 import { positionOf, type Target } from './target.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
+import { isFileOf } from '../database-files.ts';
+import type { Omission } from './partial.ts';
 
 const MB = 1024 ** 2;
 /** After this much WAL, a replay asks for a restartpoint. It also keeps this much in any case. */
@@ -39,6 +42,8 @@ export interface ReplaySpace {
   growthBytes: number;
   /** The most WAL in the data directory, beyond that of the backup itself. */
   walBytes: number;
+  /** The most WAL that is left there afterwards. */
+  leftWalBytes: number;
 }
 
 interface Checkpoint {
@@ -87,26 +92,58 @@ export function restoredSizes(
   return sizes;
 }
 
+/** Compressed images of pages and bulk extensions let tables grow faster than their WAL. */
+const GROWTH_PER_WAL = 10;
+
+/** Generous figures, for which nothing has to be read. Pure. */
+export function boundReplay({ info, lineage, chain }: Verdict, target: Target): ReplaySpace {
+  const until = untilOf(info, target) ?? chain!.end;
+  const walBytes = chain!.segments.filter(({ start }) => start < until).length * info.segmentSize;
+  const dataBytes = sum(lineage.map((one) => one.info.bytes));
+  // A single record can copy a database.
+  const growthBytes = GROWTH_PER_WAL * walBytes + dataBytes;
+  return { dataBytes, growthBytes, walBytes, leftWalBytes: walLeftOf(walBytes, info) };
+}
+
+const untilOf = (info: BackupInfo, target: Target): Lsn | null =>
+  target.kind === 'end' ? parseLsn(info.stopLsn) : positionOf(target);
+
+/** The last checkpoint keeps `wal_keep_size` behind it, and recycles up to `max_wal_size` ahead. */
+const walLeftOf = (replayed: number, { segmentSize }: BackupInfo): number =>
+  Math.min(replayed, 2 * RESTARTPOINT_BYTES) + 2 * segmentSize;
+
+interface Measuring {
+  /** The sizes of the files that the database system has now, as far as they are known. */
+  present?: ReadonlyMap<string, number>;
+  omission?: Omission | undefined;
+  signal: AbortSignal;
+  onProgress: (segments: number) => void;
+}
+
 /**
  * Reads the WAL up to the target.
- * @param verdict of checkRestorable()
- * @param present the sizes of the files that the database system has now, as far as they are known
+ * @param verdict it must have a chain
  */
 export async function measureReplay(
   system: SystemFolder,
   { info, lineage, chain }: Verdict,
   target: Target,
-  present: ReadonlyMap<string, number>,
-  { signal, onProgress }: { signal: AbortSignal; onProgress: (segments: number) => void },
+  { present = new Map(), omission, signal, onProgress }: Measuring,
 ): Promise<ReplaySpace> {
   const { segmentSize } = info;
   const { history, segments } = chain!;
   const manifests = (await checkLineage(lineage)).map(({ manifest }) => manifest);
   const sizes = restoredSizes(manifests, present);
   const growth = new Growth(sizes);
+  const omitted = new Set(omission?.databases);
+  const omittedBytes = sum(
+    [...sizes].flatMap(([path, size]) => (isFileOf(omission?.databases, path) ? size : [])),
+  );
+  // The files of an omitted database are sparse, and get each page of which the WAL has an image.
+  let filledBytes = 0;
   const checkpoints: Checkpoint[] = [];
   const record = new RecordLayout();
-  const until = target.kind === 'end' ? parseLsn(info.stopLsn) : positionOf(target);
+  const until = untilOf(info, target);
   let isAtTarget = false;
   const walker = new RecordWalker({
     start: parseLsn(info.startLsn),
@@ -121,6 +158,10 @@ export async function measureReplay(
       if (why !== null) throw malformed(walker.last, why, 'restore without --delta');
       const [kind, rmid] = [view.getUint8(at + 16), view.getUint8(at + 17)];
       growth.take(rmid, kind, record);
+      for (let i = 0; i < record.count; i++) {
+        const { database, imageLength } = record.blocks[i]!;
+        if (imageLength > 0 && omitted.has(database)) filledBytes += BLOCK_BYTES;
+      }
       if (rmid === RM_XLOG_ID && CHECKPOINTS.has(kind & 0xf0))
         checkpoints.push({ redo: view.getBigUint64(record.dataAt, true), at: walker.last });
       // `ms` lacks the microseconds.
@@ -144,9 +185,10 @@ export async function measureReplay(
   }
   const ownWal = sum(info.wal.map(({ size }) => size));
   return {
-    dataBytes: sum([...sizes.values()]) + ownWal,
-    growthBytes: growth.peakBytes,
+    dataBytes: sum([...sizes.values()]) - omittedBytes + ownWal,
+    growthBytes: growth.peakBytes + Math.min(filledBytes, omittedBytes),
     walBytes: Math.max(0, mostWalKept(start, checkpoints, end) - ownWal),
+    leftWalBytes: walLeftOf(Number(end - start), info),
   };
 }
 

@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { mkdir } from '../../system/paths/fs.ts';
 import { readDescriptions, readTimelines } from '../../backup/holdings.ts';
 import { ifDamaged } from '../../backup/info.ts';
-import { checkRestorable } from '../../backup/restore/restore.ts';
+import { checkRestorable, type RestoreOptions } from '../../backup/restore/restore.ts';
 import { copyNote, onlyAPart, partialNote, partialNoteIn } from '../../backup/restore/copy-note.ts';
 import { resetSlots, settleCopy } from '../../backup/restore/settle.ts';
 import { type Target, describeTarget } from '../../backup/restore/target.ts';
@@ -40,7 +40,7 @@ import { PgorbitError, hasCode } from '../../system/errors.ts';
 import type { Marker } from '../../contract/member-files.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 import type { TimelineHistory } from '../../wal/history.ts';
-import { restoreShowing } from '../../jobs/restore/prepare.ts';
+import { disksFor, restoreShowing } from '../../jobs/restore/prepare.ts';
 import { COPY_TIMEOUT_MS } from '../observe/follow.ts';
 import { dropOtherDatabases, type Omission, planOmission } from '../../backup/restore/partial.ts';
 import { holdingSetting } from '../../engine/extensions.ts';
@@ -49,6 +49,11 @@ import type { Twins } from './twins.ts';
 import type { SystemFolder } from '../../backup/repository.ts';
 import { repositoriesOf } from '../../model/repositories.ts';
 import { archiveSlot } from '../../model/backups.ts';
+import { watchingRoom } from '../../backup/copy/room.ts';
+import { requireRoomFor, type Restoring } from '../../jobs/restore/room.ts';
+import { machineOf } from '../../manifest/sizing.ts';
+import type { MemberDisks } from '../../model/space.ts';
+import { traitsOf, walRootOf } from '../../model/storage.ts';
 
 export interface RestoreRequest extends Chosen {
   cluster: string;
@@ -152,12 +157,26 @@ export async function restoreInto(
   const manifest = await settleWorkers(control, given, parts, startsWorkers);
   const { spec } = manifest;
   const secrets = drawSecrets(info.superuser);
+  const requireRoom = async (): Promise<void> => {
+    const restores: Restoring[] = [];
+    for (const part of parts)
+      restores.push({
+        ...part,
+        omission,
+        ...(await disksOfGroup(home, spec, spec.groups[part.info.group]!)),
+      });
+    await requireRoomFor(control, 'restore', restores, {});
+  };
+  // A volume can be measured only when it has been created.
+  const hasVolumes = Object.keys(spec.volumes).length > 0;
+  if (!hasVolumes) await requireRoom();
   const prepare = async (clusterId: string): Promise<void> => {
     await noteSources(
       home,
       cluster,
       parts.map(({ system }) => system),
     );
+    if (hasVolumes) await requireRoom();
     const histories: TimelineHistory[] = [];
     for (const [i, part] of parts.entries())
       histories.push(
@@ -223,6 +242,29 @@ export async function restoreInto(
   }
 }
 
+/** The other members count if they are on the primary's machine, and are not its clones. */
+async function disksOfGroup(
+  home: string,
+  spec: ClusterSpec,
+  group: GroupSpec,
+): Promise<Pick<Restoring, 'disk' | 'walDisk' | 'followers'>> {
+  const primary = primaryIn(group);
+  const measure = (member: MemberSpec): ReturnType<typeof disksFor> =>
+    disksFor({
+      dir: placeIn(home, '', spec, group, member).dir,
+      walRoot: walRootOf(group, member.name),
+    });
+  const followers: MemberDisks[] = [];
+  for (const member of Object.values(group.members)) {
+    const isHere = machineOf(spec, member.host) === machineOf(spec, primary.host);
+    if (member === primary || member.role === 'logger' || !isHere || traitsOf(group).onVolume)
+      continue;
+    const { disk: data, walDisk: wal } = await measure(member);
+    followers.push({ data, wal });
+  }
+  return { ...(await measure(primary)), followers };
+}
+
 interface Making {
   spec: ClusterSpec;
   verdict: Verdict;
@@ -280,7 +322,7 @@ async function makeData(
       ...(await readTimelines(one, infos).catch(ifDamaged({ histories: [] }))).histories,
     );
   }
-  const { history } = await restoreShowing(progress, {
+  const options: Omit<RestoreOptions, 'onProgress' | 'signal'> = {
     // A copy must not write into its source's archive, and ALTER SYSTEM must not start its workers.
     dropsSetting: (name) =>
       (!replacesSource && name.startsWith('archive_')) ||
@@ -296,7 +338,6 @@ async function makeData(
     dir: place.dir,
     logFile: place.logFile,
     superuser: secrets.agent.user,
-    signal: control.signal,
     settle: async (connect) => {
       const slots = repositoriesOf(group).map((_, index) => archiveSlot(index));
       if (slots.length > 0) await resetSlots(connect('postgres'), slots);
@@ -307,7 +348,12 @@ async function makeData(
           `subscriptions were disabled, because their publishers would take this cluster for the original: ${disabled.join(', ')}`,
         );
     },
-  });
+  };
+  const { history } = await watchingRoom(
+    { work: 'restore', folder: place.dir, advice: {} },
+    control.signal,
+    (signal) => restoreShowing(progress, { ...options, signal }),
+  );
   await writeMarker(place.dir, {
     ...marker,
     incarnation: 1,

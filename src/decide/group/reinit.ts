@@ -18,6 +18,8 @@ import { voterSets } from './witnesses.ts';
 import type { OperateRequest, Operation } from '../../model/record.ts';
 import { orStartAfresh } from '../../model/repair.ts';
 import { traitsOf } from '../../model/storage.ts';
+import { hasReplaced } from '../../model/restore.ts';
+import { disksOf, recloneNeeds, requireRoom } from '../../model/space.ts';
 
 type Request = Extract<OperateRequest, { kind: 'reinit' }>;
 type Reinit = Extract<Operation, { kind: 'reclone' }>;
@@ -90,12 +92,11 @@ function refuseWithoutRoom(context: Context, name: string): void {
   const size = context.report(context.record.primary ?? '')?.disk?.dataBytes ?? 0;
   const report = context.report(name);
   // The space of an unfinished copy is freed first.
-  if (report?.state === 'attaching' || size <= (report?.disk?.freeBytes ?? Infinity)) return;
-  throw new PgorbitError(
-    'volume-full',
-    `cannot reinitialize ${name}: a copy of ${Math.ceil(size / 2 ** 20)} MB does not fit beside its old data`,
-    { hint: `Free space on its disk; ${orStartAfresh(name)}. --force tries anyway.` },
-  );
+  if (report?.disk === undefined || report.state === 'attaching') return;
+  requireRoom('reclone', recloneNeeds(disksOf(name, report.disk), size), {
+    hasAside: hasReplaced(context.member(name)),
+    otherwise: `${orStartAfresh(name)}; --force tries anyway`,
+  });
 }
 
 function refuseSource(context: Context, { member: name, from }: Request): void {

@@ -36,7 +36,7 @@ describe('a member keeps its data', () => {
     ['is behind', { ...apart, received: '0/5000100' }, 'replayed another 80 MB'],
     ['is paused', { ...LACKS_WAL, ...paused }, 'when its replay is resumed'],
     ['is full', { ...LACKS_WAL, disk: disk(0) }, 'waits for space'],
-    ['has no room for a copy', { ...LACKS_WAL, disk: disk(GB) }, 'about 2300 MB of free space'],
+    ['has no room for a copy', { ...LACKS_WAL, disk: disk(GB) }, 'about 2400 MB of free space'],
   ])('and says what it waits for, if it %s', (_, report, words) => {
     const scene = quorum().report('n2', report);
     expect(scene.wait(HOUR_MS).members['n2']?.incarnation).toBe(1);

@@ -57,8 +57,8 @@ export function copyRefusal(
   if (spec.reinit === 'manual') return leftToPerson(name);
   if (record.members[name]?.role === 'logger' || traitsOf(spec).onVolume) return null;
   const size = reportOf(record.primary ?? '')?.disk?.dataBytes;
-  const free = reportOf(name)?.disk?.freeBytes;
-  return size === undefined || free === undefined ? null : noRoomForCopy(name, size, free);
+  const [member, disk] = [record.members[name], reportOf(name)?.disk];
+  return size === undefined || !member || !disk ? null : noRoomForCopy(member, size, disk);
 }
 
 /** Whether there is a source for new data, and nothing else keeps the member from streaming. */

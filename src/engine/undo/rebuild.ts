@@ -1,6 +1,6 @@
 /** Runs the steps on the primary, and keeps account of what is back and what is not. */
 import type { Undone } from '../../model/mistake.ts';
-import { hasCode, PgorbitError } from '../../system/errors.ts';
+import { PgorbitError } from '../../system/errors.ts';
 import { watch } from '../name-check.ts';
 import { quoteLiteral } from '../quote.ts';
 import { retryingLocks } from './locks.ts';
@@ -71,6 +71,14 @@ export class Rebuild {
     this.#steps.push(...steps);
     for (const one of objects) this.#objects.set(one.key, one);
     for (const step of steps) if (step.creates) this.#creators.set(step.object.key, step);
+    // All tables count at once, so that a refusal names all the room that they need.
+    const oids = steps.flatMap(({ creates, object: { kind, key } }) =>
+      creates && kind === 'table' ? key.split(' ')[1]! : [],
+    );
+    const [bytes] = await copy.run(
+      `select coalesce(sum(pg_total_relation_size(one)), 0) from unnest('{${oids.join()}}'::oid[]) one`,
+    );
+    this.#progress.onWrite(Number(bytes));
     for (const step of inPhases(steps, 'define', 'link', 'complete', 'fill'))
       await this.#run(step, copy);
   }
@@ -174,8 +182,6 @@ export class Rebuild {
           loans,
           create: () => this.#runAll(statements[0]!),
         };
-        const [bytes] = await copy!.run(`select pg_total_relation_size(${key.split(' ')[1]})`);
-        this.#progress.onWrite(Number(bytes));
         this.rows.set(key, await createAndLoad({ copy: copy!, primary }, load, this.#progress));
         await this.#runAll(statements.slice(1).flat());
       } else {
@@ -184,7 +190,6 @@ export class Rebuild {
         await primary.run('release step');
       }
     } catch (cause) {
-      if (hasCode(cause, 'volume-full')) throw cause;
       const state = stateOf(cause);
       const unknown = this.#unknownNeeds(object).map(titleOf);
       const reason =

@@ -1,6 +1,4 @@
 /** Checks whether a running primary can be upgraded, and creates the new database system. */
-import { dirname } from 'node:path';
-import { statfs } from '../../system/paths/fs.ts';
 import { WARNING_NOTE, type UpgradedData } from '../../model/upgrade.ts';
 import { readControlFile } from '../control.ts';
 import { knowsColumnVersions, type Edits } from './catalogs.ts';
@@ -53,9 +51,8 @@ export async function checkUpgrade(
   tell({ doing: 'check the databases', detail: '' });
   const survey = await surveyPrimary(job);
   const copies = !job.clones || survey.tablespaces.some(isOutside);
-  const twin = copies || job.storageHost !== undefined;
-  const { bavail, bsize } = await statfs(site.top);
-  const room = job.storageHost ?? { free: bavail * bsize, folder: dirname(dirname(dataDir)) };
+  const twin = copies || job.isOnStorageHost;
+  const { room } = job;
   const dropsColumnVersions =
     (await knowsColumnVersions(running)) && !(await knowsColumnVersions(build));
   const circumstances: Circumstances = {
@@ -71,7 +68,7 @@ export async function checkUpgrade(
     ...dataObstacles(survey, circumstances),
     ...(dropsColumnVersions ? versionObstacles(survey.databases, build.major) : []),
   ];
-  if (room.free < LEAST_ROOM) throw refusal(obstacles, build.version);
+  if (room.disk.freeBytes < LEAST_ROOM) throw refusal(obstacles, build.version);
 
   tell({ doing: `create a database system of PostgreSQL ${build.version}`, detail: '' });
   const control = await readControlFile(dataDir);

@@ -5,6 +5,8 @@ import { PgorbitError, type ErrorCode } from '../../system/errors.ts';
 import { firstOf } from '../../system/first-of.ts';
 import { describeMended } from '../builds/mended.ts';
 import { CARRIES_LOGICAL, type Database, type Slot, type Survey } from './survey.ts';
+import { movedWal, refusalOf, shortageOf } from '../../model/space.ts';
+import type { Room } from './job.ts';
 
 export interface Obstacle {
   code: ErrorCode;
@@ -21,13 +23,10 @@ export interface Circumstances {
   twin: boolean;
   /** Whether the new release is known to be older than the running one. */
   isOlderRelease: boolean;
-  /** The free bytes of the file system, and the folder that is shown for it. */
-  room: { free: number; folder: string };
+  room: Room;
 }
 
 const MB = 2 ** 20;
-/** For the new system's catalogs and WAL, and for the server that still runs. */
-const SPARE = 256 * MB;
 const SHOWN = 10;
 
 const mb = (bytes: number): string => `${Math.ceil(bytes / MB)} MB`;
@@ -45,11 +44,15 @@ const about = (things: Parameters<typeof named>[0], text: (names: string) => str
 
 export function roomObstacles(survey: Survey, { copies, room }: Circumstances): Obstacle[] {
   const catalogs = sum(survey.databases.map(({ catalogBytes }) => catalogBytes));
-  const needed = (copies ? survey.bytes * 1.1 : 0) + 2 * catalogs + SPARE;
-  if (room.free >= needed) return [];
-  const why = copies ? ', because the data are copied there' : '';
-  const text = `the upgrade needs ${mb(needed)} in ${room.folder}${why}, and ${mb(room.free)} are free. Free some space, or grow the volume`;
-  return [{ code: 'volume-full', text }];
+  // The new catalogs are written once as tables, and once as WAL.
+  const needs = [
+    { disk: room.disk, dataBytes: (copies ? survey.bytes : 0) + catalogs, walBytes: catalogs },
+    ...movedWal(room.walDisk, catalogs),
+  ];
+  const shortage = shortageOf('upgrade', needs);
+  if (shortage === null) return [];
+  const { code, message, hint } = refusalOf(shortage, room);
+  return [{ code, text: `${message}: ${hint}` }];
 }
 
 export function dataObstacles(survey: Survey, { oldMajor }: Circumstances): Obstacle[] {

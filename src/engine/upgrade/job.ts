@@ -4,6 +4,7 @@ import type { RestoreReport } from '../../model/restore.ts';
 import type { Account } from '../../model/spec.ts';
 import type { UpgradedData } from '../../model/upgrade.ts';
 import type { Engine } from '../find.ts';
+import type { Disk } from '../../model/space.ts';
 
 export type Build = Pick<Engine, 'major' | 'version' | 'bin'>;
 
@@ -13,6 +14,13 @@ export interface Builds {
   /** The build of the same major version with which pg_upgrade reads the old catalogs. */
   old: Build;
   new: Build;
+}
+
+/** The disks of the new data and of their WAL. */
+export interface Room {
+  disk: Disk;
+  walDisk: Disk | undefined;
+  hasAside: boolean;
 }
 
 /** All paths are those by which PostgreSQL's account reaches the files. */
@@ -29,10 +37,11 @@ export interface UpgradeJob {
   /** Whether the agent can clone the primary's folder. */
   clones: boolean;
   /**
-   * The space of a network volume. A clone is atomic there, but may take long. So it is made while
-   * the group works, and becomes a twin.
+   * On a network volume, a clone is atomic, but may take long. So it is made while the group works,
+   * and becomes a twin.
    */
-  storageHost?: { free: number; folder: string };
+  isOnStorageHost: boolean;
+  room: Room;
   /** The manifest's settings. */
   settings: Record<string, string>;
   /** The comments of pgorbit.conf that have to stay (resets.ts). */

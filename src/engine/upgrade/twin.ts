@@ -29,7 +29,10 @@ const LEFT_WAL = 'left-wal';
 const quoted = (value: string | number): string =>
   `'${String(value).replaceAll(/['\\]/g, '\\$&')}'`;
 
-function twinSettings(job: UpgradeJob, { limits }: ControlData): Record<string, string> {
+function twinSettings(
+  job: UpgradeJob,
+  { limits, walSegmentSize }: ControlData,
+): Record<string, string> {
   const { socketDir, port } = job.primary;
   const { user, password } = job.replication;
   return {
@@ -54,6 +57,7 @@ function twinSettings(job: UpgradeJob, { limits }: ControlData): Record<string, 
     shared_buffers: '64MB',
     checkpoint_timeout: '30s',
     checkpoint_completion_target: '0',
+    max_wal_size: `${Math.max(128, (2 * walSegmentSize) / 2 ** 20)}MB`,
     wal_keep_size: '0',
   };
 }

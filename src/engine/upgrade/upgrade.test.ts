@@ -34,7 +34,11 @@ const when = (changes: Partial<Circumstances> = {}): Circumstances => ({
   twin: false,
   copies: changes.twin === true,
   isOlderRelease: false,
-  room: { free: GB, folder: '/volume' },
+  room: {
+    disk: { place: '/volume', freeBytes: GB, totalBytes: 20 * GB },
+    walDisk: undefined,
+    hasAside: false,
+  },
   ...changes,
 });
 
@@ -48,7 +52,7 @@ describe('the findings', () => {
     expect(roomObstacles(survey(), when())).toEqual([]);
     expect(refusal(roomObstacles(survey(), when({ twin: true })), '18.6')).toMatchObject({
       code: 'volume-full',
-      message: expect.stringContaining('11520 MB in /volume'),
+      message: expect.stringContaining('11520 MB on /volume'),
     });
   });
 

@@ -2,7 +2,7 @@
 import { Copy, type CopyPlace } from '../../backup/copy/copy.ts';
 import { engineOfCluster } from '../../engine/builds/chosen.ts';
 import { postgresAccount } from '../../system/account.ts';
-import { requireRoomFor, restoreCopy } from './restore-copy.ts';
+import { restoreIfRoom } from './restore-copy.ts';
 import { chooseRestore } from './choose.ts';
 import type { Control } from '../../common/control.ts';
 import type { EngineSpec } from '../../model/spec.ts';
@@ -35,12 +35,16 @@ export async function restoreBranch(control: Control, job: RestoreJob): Promise<
     to: job.target,
   });
   const backup = parts[0]!;
-  await requireRoomFor(backup, job.place.dir, 'free some space there, or name another --host');
   const engine = await engineOfCluster(
     { ...job.engine, version: backup.info.major },
     { home: job.home, cluster: backup.info.cluster },
   );
   const copy = new Copy(job.place, await postgresAccount());
-  const { lsn } = await restoreCopy(control, copy, { ...backup, target, engine });
+  const { lsn } = await restoreIfRoom(
+    control,
+    copy,
+    { ...backup, target, engine },
+    { otherwise: 'or name another --host' },
+  );
   return { label: backup.info.label, lsn };
 }

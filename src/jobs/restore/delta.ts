@@ -7,7 +7,7 @@ import { SystemFolder } from '../../backup/repository.ts';
 import { compareData, listData } from '../../backup/restore/delta.ts';
 import { checkReachable } from '../../backup/restore/reachable.ts';
 import { measureReplay } from '../../backup/restore/replay-space.ts';
-import { checkRestorable, isLocal } from '../../backup/restore/restore.ts';
+import { checkRestorable } from '../../backup/restore/restore.ts';
 import { parseTarget, positionOf, type Target, textOf } from '../../backup/restore/target.ts';
 import type { Store } from '../../backup/store.ts';
 import type { Verdict } from '../../backup/verify.ts';
@@ -16,24 +16,25 @@ import { formatBytes } from '../../common/units.ts';
 import { fence } from '../../engine/fence.ts';
 import type { BackupSource, PreparedData } from '../../model/restore.ts';
 import { postgresAccount } from '../../system/account.ts';
-import { diskSpace } from '../../system/disk-space.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { formatLsn } from '../../system/lsn.ts';
 import { lockFolder } from '../../system/process-lock.ts';
 import { until } from '../../system/wait.ts';
-import { hasRoomFor, requireFree } from '../../volume/space.ts';
 import { removeWalOf } from '../../volume/wal-disk/marks.ts';
 import { disownWal } from '../../volume/wal-disk/move.ts';
 import { repositoryOf } from '../repository.ts';
 import { readEach } from '../several.ts';
 import {
   chooseSource,
+  disksFor,
   type Made,
   makeDataBy,
   type PreparationJob,
   restoreShowing,
   unusedTimeline,
 } from './prepare.ts';
+import { type Need, requireRoom, shortageOf } from '../../model/space.ts';
+import { needsOf } from './room.ts';
 
 interface Verify {
   do: 'verify';
@@ -41,6 +42,8 @@ interface Verify {
   reuses: boolean;
   /** Whether other members may share their blocks, so that deleting them frees nothing. */
   sharesBlocks: boolean;
+  /** The size of their WAL on its own disk. */
+  walBytes: number;
 }
 
 interface Overwrite {
@@ -98,7 +101,7 @@ async function verify(control: Control, job: DeltaJob, work: Verify): Promise<Ma
   });
   await checkReachable(system, verdict, target, signal);
   progress.step('check the free space');
-  await requireRoom(control, system, verdict, target, job.dir, work);
+  await requireDeltaRoom(control, system, verdict, target, job, work);
   const position = positionOf(target);
   return {
     timeline: await unusedTimeline(system, job.timeline),
@@ -116,42 +119,38 @@ async function verify(control: Control, job: DeltaJob, work: Verify): Promise<Ma
 }
 
 /**
- * All WAL is replayed in the data directory, so a disk for WAL neither gives room nor needs any. The
- * running server's files are compared only if the space depends on how many of them differ.
+ * The WAL is always read, because there is no way back. The running server's files are compared only
+ * if the space depends on how many of them differ.
  */
-async function requireRoom(
+async function requireDeltaRoom(
   { progress, signal }: Control,
   system: SystemFolder,
   verdict: Verdict,
   target: Target,
-  dir: string,
-  { reuses, sharesBlocks }: Verify,
+  job: DeltaJob,
+  { reuses, sharesBlocks, walBytes }: Verify,
 ): Promise<void> {
-  const { lineage } = verdict;
-  const place = { dir, account: await postgresAccount(), signal };
+  const place = { dir: job.dir, account: await postgresAccount(), signal };
   const present = reuses ? await listData(place) : new Map<string, number>();
   const presentBytes = [...present.values()].reduce((sum, size) => sum + size, 0);
-  const replay = await measureReplay(system, verdict, target, present, {
+  const replay = await measureReplay(system, verdict, target, {
+    present,
     signal,
     onProgress: (segments) => progress.detail(`${segments} segments read`),
   });
-  const sizes = lineage.map(({ info }) => info.bytes);
-  // Backups that can't be read where they are have to be fetched before they are combined.
-  const fetched = lineage.length > 1 ? sizes.filter((_, at) => !isLocal(system, lineage[at]!)) : [];
-  // The fetched backups are deleted before the replay begins.
-  const needed = (kept: number): number =>
-    Math.max(
-      replay.walBytes + replay.growthBytes,
-      fetched.reduce((sum, size) => sum + size, 0) - kept,
-    ) +
-    (replay.dataBytes - kept) -
-    (sharesBlocks ? 0 : presentBytes - kept);
-  const { freeBytes: free } = await diskSpace(dir);
-  if (hasRoomFor(needed(0), free)) return;
+  const disks = await disksFor(job);
+  const needs = (keptBytes: number): Need[] =>
+    needsOf({ system, ...disks, followers: job.followers }, verdict, replay, {
+      keptBytes,
+      deletedBytes: sharesBlocks ? 0 : presentBytes - keptBytes,
+      presentBytes,
+      walBytes: reuses ? walBytes : 0,
+    });
+  if (shortageOf('restore', needs(0)) === null) return;
   const onProgress = (done: number, total: number): void =>
     progress.detail(`${formatBytes(done)} of ${formatBytes(total)} compared`);
-  const { bytes } = await compareData({ ...place, lineage, onProgress }, present);
-  requireFree(dir, Math.max(0, needed(bytes)), free, replay);
+  const { bytes } = await compareData({ ...place, lineage: verdict.lineage, onProgress }, present);
+  requireRoom('restore', needs(bytes), job);
 }
 
 async function overwrite(control: Control, job: DeltaJob, work: Overwrite): Promise<Made> {

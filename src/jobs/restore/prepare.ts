@@ -1,5 +1,5 @@
 /** Makes the data with which a group continues after a restore in place. */
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { useJobs } from '../../backup/pack/pool.ts';
 import { SystemFolder } from '../../backup/repository.ts';
 import { beginTimeline, type Recovery, type Recovered } from '../../backup/restore/recover.ts';
@@ -12,10 +12,11 @@ import {
 import { resetSlots, settleCopy } from '../../backup/restore/settle.ts';
 import { understand } from '../../backup/restore/locate.ts';
 import { refuseBeforeFirstBackup, refuseOtherSystem } from '../../backup/succession.ts';
-import { outlineStored } from '../../backup/verify.ts';
+import { watchingRoom } from '../../backup/copy/room.ts';
 import { openDataDirectory } from '../../engine/data-directory.ts';
 import { keepingUnlogged } from '../../engine/unlogged.ts';
-import { requireFree, readSpace } from '../../volume/space.ts';
+import type { Disk, MemberDisks } from '../../model/space.ts';
+import { diskAt } from '../../system/disk-space.ts';
 import type { BackupSource, PreparedData } from '../../model/restore.ts';
 import { postgresAccount } from '../../system/account.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -30,6 +31,7 @@ import type { SecretsDocument } from '../../model/spec.ts';
 import { RESTORES_ALL, withoutOmitted } from '../../backup/restore/partial.ts';
 import { aimOf, inFirstRepository, requireReach } from './choose-repository.ts';
 import type { Selected, StoredBackup } from '../stored.ts';
+import { requireRoomFor, type Restoring } from './room.ts';
 
 type Base = Omit<Recovery, 'system' | 'target'> & { dir: string; timeline: number };
 export type Made = Omit<PreparedData, 'suffix'>;
@@ -87,32 +89,50 @@ async function fromBackup(
   source: BackupSource,
   base: Base,
 ): Promise<Origin> {
-  const { room } = job;
   const { progress, signal } = control;
   if (source.jobs !== undefined) useJobs(source.jobs);
   progress.step('choose a backup');
   const { system, info, target } = await chooseSource(control, job, source);
   const { store } = system;
-  const { lineage } = await outlineStored(system, info.label);
-  // Backups that can't be read where they are have to be fetched before they are combined.
-  const bytes = lineage
-    .filter(({ bundle }) => lineage.length > 1 && (bundle !== undefined || !store.local('.')))
-    .reduce((sum, one) => sum + one.info.bytes, Math.max(...lineage.map((one) => one.info.bytes)));
-  requireFree(room?.path ?? base.dir, bytes, (room ?? (await readSpace(base.dir))).free);
+  const disks = await disksFor(job);
+  await requireRoomFor(
+    control,
+    'restore',
+    [{ system, info, target, ...disks, followers: job.followers }],
+    job,
+  );
   progress.step(`check backup ${info.label}`);
   const verdict = await checkRestorable(system, info, target, {
     signal,
     onProgress: (done, total) => progress.detail(`${formatBytes(done)} of ${formatBytes(total)}`),
   });
-  const { timeline } = await restoreShowing(progress, {
-    ...base,
-    timeline: await unusedTimeline(system, base.timeline),
-    system,
-    verdict,
-    target,
-  });
+  const least = await unusedTimeline(system, base.timeline);
+  const { timeline } = await watchingRoom(
+    { work: 'restore', folder: job.dir, advice: job },
+    signal,
+    (watched) =>
+      restoreShowing(progress, {
+        ...base,
+        timeline: least,
+        system,
+        verdict,
+        target,
+        signal: watched,
+      }),
+  );
   return { timeline, backup: info.label, ...(source.among && { repository: store.where }) };
 }
+
+export const disksFor = async ({
+  dir,
+  volume,
+  walRoot,
+}: Pick<PreparationJob, 'dir' | 'volume' | 'walRoot'>): Promise<
+  Pick<Restoring, 'disk' | 'walDisk'>
+> => ({
+  disk: volume ?? (await diskAt(dirname(dir))),
+  walDisk: walRoot === null ? undefined : await diskAt(walRoot),
+});
 
 /** The repository, the backup and the target. */
 export async function chooseSource(
@@ -198,7 +218,11 @@ export interface PreparationJob {
   systemIdentifier: string;
   dir: string;
   /** Takes the place of the free space that `dir` shows. */
-  room?: { path: string; free: number } | undefined;
+  volume?: Disk | undefined;
+  /** The folder to which the WAL moves when the member starts. */
+  walRoot: string | null;
+  followers: MemberDisks[];
+  hasAside: boolean;
   logFile: string;
   timeline: number;
   engine: Engine;

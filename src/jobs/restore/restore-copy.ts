@@ -1,25 +1,22 @@
 /** Fills a copy (backup/copy/copy.ts) from a backup and its WAL. */
 import type { Copy } from '../../backup/copy/copy.ts';
 import { PATIENT } from '../../backup/copy/cut-off.ts';
-import { requireRoom } from '../../backup/copy/room.ts';
-import { lineageOf } from '../../backup/incremental/lineage.ts';
+import { watchingRoom } from '../../backup/copy/room.ts';
 import { checkRestorable, restoreData, type ForkOrder } from '../../backup/restore/restore.ts';
 import { describeTarget, type Target } from '../../backup/restore/target.ts';
-import type { Store } from '../../backup/store.ts';
-import type { BackupInfo } from '../../contract/backups.ts';
 import type { Engine } from '../../engine/find.ts';
 import { LAST_TRANSACTION } from '../../engine/sql.ts';
 import type { Control } from '../../common/control.ts';
 import { drawSecrets } from '../../engine/accounts.ts';
 import { formatBytes, formatMs } from '../../common/units.ts';
-import { bytesOf, type StoredBackup } from '../stored.ts';
-import { type Omission, RESTORES_ALL, withoutOmitted } from '../../backup/restore/partial.ts';
+import type { StoredBackup } from '../stored.ts';
+import { type Omission, RESTORES_ALL } from '../../backup/restore/partial.ts';
+import type { Advice } from '../../model/space.ts';
+import { diskAt } from '../../system/disk-space.ts';
+import { requireRoomFor } from './room.ts';
 
 /** The name of the agents' account, which every cluster has. */
 export const SUPERUSER = drawSecrets().agent.user;
-
-/** The WAL that a server keeps while it replays, by default. */
-const WAL_BYTES = 1024 ** 3;
 
 interface CopySource extends StoredBackup {
   target: Target;
@@ -33,27 +30,19 @@ interface CopySource extends StoredBackup {
 /** The phases of a restore, in their order. */
 export type RestorePhase = 'verify' | 'copy' | 'replay';
 
-/**
- * @param growth what the replay adds to the data, if that is known
- * @throws `volume-full`
- */
-export async function requireRoomFor(
-  { system, info, omission }: StoredBackup & Pick<CopySource, 'omission'>,
-  folder: string,
-  hint: string,
-  growth = 0,
-): Promise<void> {
-  const lineage = withoutOmitted(await lineageOf(system, info), omission);
-  await requireRoom(folder, roomFor(system.store, lineage) + growth, hint);
-}
-
-/** The free space that a restore of these backups needs. */
-export function roomFor(store: Store, lineage: readonly BackupInfo[]): number {
-  // Backups that are combined may have to be fetched first.
-  const isRemote = store.local('.') === null;
-  const fetched = lineage.length > 1 && (isRemote || lineage.some(({ bundled }) => bundled));
-  const bytes = bytesOf(lineage) * (fetched ? 2 : 1);
-  return bytes + Math.min(bytes, WAL_BYTES);
+/** restoreCopy(), if the copy leaves enough room, and for as long as it does. @throws `volume-full` */
+export async function restoreIfRoom(
+  control: Control,
+  copy: Copy,
+  source: CopySource,
+  advice: Advice,
+  onPhase?: (phase: RestorePhase) => void,
+): ReturnType<typeof restoreCopy> {
+  const folder = copy.place.dir;
+  await requireRoomFor(control, 'copy', [{ ...source, disk: await diskAt(folder) }], advice);
+  return watchingRoom({ work: 'copy', folder, advice }, control.signal, (signal) =>
+    restoreCopy({ ...control, signal }, copy, source, onPhase),
+  );
 }
 
 /** Describes progress with the time that is left. Create one function for each step. */

@@ -21,7 +21,7 @@ import { reach, release } from '../../system/reach.ts';
 import { Interrupted, type Control } from '../../common/control.ts';
 import { readApplied } from '../../common/client/admin.ts';
 import { formatBytes } from '../../common/units.ts';
-import { pace, requireRoomFor, restoreCopy, SUPERUSER } from './restore-copy.ts';
+import { pace, restoreIfRoom, SUPERUSER } from './restore-copy.ts';
 import { chooseLatest } from './choose.ts';
 import type { StoredBackup, StoredOptions } from '../stored.ts';
 import { mountPoints } from '../../system/mounts.ts';
@@ -150,11 +150,12 @@ async function test(
     phase = { name, since: now };
   };
   try {
-    await requireRoomFor(backup, copy.place.dir, 'name a folder with more room: --dir FOLDER');
-    record.point = await restoreCopy(control, copy, backup, enter);
+    const advice = { otherwise: 'or name a folder with more room: --dir FOLDER' };
+    record.point = await restoreIfRoom(control, copy, backup, advice, enter);
     enter('amcheck');
     progress.step('check tables and indexes');
-    const settings = { fsync: 'off', ignore_checksum_failure: 'off' };
+    // Reading sets hint bits, for each of which the page would go into the WAL.
+    const settings = { fsync: 'off', full_page_writes: 'off', ignore_checksum_failure: 'off' };
     await copy.recover({ engine: backup.engine, superuser: SUPERUSER, settings }, signal);
     await cutOff(copy);
     let describe = pace(formatBytes);

@@ -13,7 +13,7 @@ import type { RecoveryWindow, Rehearsal, Restorable, Span } from '../../model/re
 import { hasCode } from '../../system/errors.ts';
 import { type Lsn, parseLsn } from '../../system/lsn.ts';
 import { isAncestor } from '../../wal/history.ts';
-import { roomFor } from './restore-copy.ts';
+import { roomForBackup } from './room.ts';
 import { bytesOf, type Listed, listSystems } from '../stored.ts';
 import { failureOf, lastTest } from './test-restore.ts';
 
@@ -112,7 +112,7 @@ function describe(store: Store, listed: Listed, others: readonly Listed[] | null
       ? {
           backups: listed.lineage!.length,
           bytes: sum((one) => bytesOf(one.lineage!)),
-          room: sum((one) => roomFor(store, one.lineage!)),
+          room: sum((one) => roomForBackup(store, one.lineage!)),
         }
       : null,
   };

@@ -1,6 +1,5 @@
 /** Restores one copy that stops around each mistake, and starts its forks when they are needed. */
 import type { Copy } from '../../backup/copy/copy.ts';
-import { requireRoom } from '../../backup/copy/room.ts';
 import type { Stop, Surveyed } from '../../backup/mistakes/survey.ts';
 import type { ForkOrder } from '../../backup/restore/restore.ts';
 import type { Control } from '../../common/control.ts';
@@ -12,6 +11,8 @@ import { FORK_SETTINGS } from '../../backup/restore/fork.ts';
 import { restoreCopy, SUPERUSER } from '../restore/restore-copy.ts';
 import type { StoredBackup } from '../stored.ts';
 import type { Omission } from '../../backup/restore/partial.ts';
+import { type Advice, requireRoom } from '../../model/space.ts';
+import { diskAt } from '../../system/disk-space.ts';
 
 /** The copy need not survive a crash, and shares its machine with a member. */
 const THROWAWAY = {
@@ -25,7 +26,7 @@ export interface Copying extends StoredBackup {
   engine: Engine;
   omission: Omission | undefined;
   /** For the refusal if the machine has too little room. */
-  hint: string;
+  advice: Advice;
 }
 
 /**
@@ -35,7 +36,7 @@ export interface Copying extends StoredBackup {
 export async function restoreSources(
   control: Control,
   copy: Copy,
-  { hint, ...copying }: Copying,
+  { advice, ...copying }: Copying,
   surveyed: readonly Surveyed[],
 ): Promise<Source[]> {
   const { signal, progress } = control;
@@ -52,9 +53,9 @@ export async function restoreSources(
     lsn: stop.lsn,
     dir: servers.get(stop)!.place.dir,
     unread: Object.fromEntries([...stop.unread].map(([database, files]) => [database, [...files]])),
-    admit: (bytes) => {
+    admit: async (dataBytes) => {
       progress.detail(`stop ${at + 1} of ${stops.length}`);
-      return requireRoom(copy.place.dir, bytes, hint);
+      requireRoom('copy', [{ disk: await diskAt(copy.place.dir), dataBytes }], advice);
     },
   }));
   const target = { kind: 'lsn', lsn: formatLsn(last.lsn) } as const;

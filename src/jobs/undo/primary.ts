@@ -10,12 +10,14 @@ import type { Mistake } from '../../model/mistake.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
 import { parseLsn, type Lsn } from '../../system/lsn.ts';
 import { isAncestor, parseHistory, type TimelineHistory } from '../../wal/history.ts';
+import type { WalLimits } from './room.ts';
 
 export interface Primary {
   target: SqlTarget;
   systemIdentifier: string;
   history: TimelineHistory;
   flushed: Lsn;
+  walLimits: WalLimits;
   /** Those of its group. */
   members: MemberStatus[];
 }
@@ -24,10 +26,12 @@ export interface Primary {
 const FACTS = `
   select system_identifier::text as system, lsn::text, timeline,
     current_setting('server_version_num')::int / 10000 as major,
+    (select json_object_agg(name, setting::int8 * 1048576)::text from pg_settings
+      where name in ('max_wal_size', 'max_slot_wal_keep_size', 'wal_keep_size')) as limits,
     pg_read_binary_file('pg_wal/' || timeline || '.history', 0, 100000000, true) as history
   from pg_control_system(), pg_current_wal_flush_lsn() lsn, substr(pg_walfile_name(lsn), 1, 8) timeline`;
 
-interface Facts extends Record<'system' | 'lsn' | 'timeline', string> {
+interface Facts extends Record<'system' | 'lsn' | 'timeline' | 'limits', string> {
   major: number;
   history: Buffer | null;
 }
@@ -36,12 +40,13 @@ async function ask(target: SqlTarget): Promise<Omit<Primary, 'members'>> {
   const [facts] = await inSession(new SqlSession(target), (sql) =>
     sql.query<Facts>(FACTS, [], { timeoutMs: PATIENT.connectTimeoutMs }),
   );
-  const { system, lsn, timeline, major, history } = facts!;
+  const { system, lsn, timeline, major, history, limits } = facts!;
   return {
     target: { ...target, major },
     systemIdentifier: system,
     history: parseHistory(Number.parseInt(timeline, 16), history?.toString() ?? ''),
     flushed: parseLsn(lsn),
+    walLimits: JSON.parse(limits) as WalLimits,
   };
 }
 

@@ -98,14 +98,14 @@ async function perform(
     progress.step(
       `look for ${more.length === 0 ? `transaction ${id}` : `${more.length + 1} transactions`}`,
     );
-  const { mistakes, growth } =
+  const mistakes =
     known === undefined
       ? await findMistakes(system, [id, ...more], {
           signal,
           onProgress: (text) => progress.detail(text),
         })
-      : { mistakes: [known], growth: 0 };
-  return plan(control, scene, { mistakes: narrow(mistakes, tables), growth }, merges);
+      : [known];
+  return plan(control, scene, narrow(mistakes, tables), merges);
 }
 
 function idsOf(task: Extract<UndoTask, { do: 'list' | 'find' | 'plan' | 'undo' }>): string[] {

@@ -16,14 +16,17 @@ import type { ClusterSpec } from '../../model/spec.ts';
 import { MERGING, mistakesOf, WRITING, type UndoResults, type UndoTask } from '../../model/undo.ts';
 import { postgresAccount } from '../../system/account.ts';
 import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
-import { parseLsn } from '../../system/lsn.ts';
+import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import { backupFor } from '../restore/choose.ts';
-import { requireRoomFor } from '../restore/restore-copy.ts';
+import { requireRoomFor } from '../restore/room.ts';
 import { awaitScratch, markerOf } from '../restore/scratch.ts';
 import { restoreSources, type Copying } from './copies.ts';
 import { requireOwnMistake, requireUnchanged, type Primary } from './primary.ts';
-import { roomOn } from './room.ts';
+import { hasAside, roomOn } from './room.ts';
 import { planOmission } from '../../backup/restore/partial.ts';
+import { parseId } from '../../backup/mistakes/id.ts';
+import type { Disk } from '../../model/space.ts';
+import { diskAt } from '../../system/disk-space.ts';
 
 export interface Scene {
   system: SystemFolder;
@@ -55,27 +58,33 @@ async function dumpTools(home: string, own: Engine, host: string): Promise<strin
 /**
  * Throws the refusals that depend on the repository and on this machine.
  * @param mistakes from new to old
- * @param growth what the replay and the forks add to the backup's data
+ * @param forkBytes what the forks add to the restored data
  */
 async function meansFor(
-  { home, signal }: Control,
-  { system, spec, host }: Scene,
+  control: Control,
+  { system, spec, host, primary }: Scene,
   mistakes: readonly Mistake[],
-  growth: number,
+  forkBytes: number,
 ): Promise<Means> {
+  const { home, signal } = control;
   const targets = mistakes.map(({ before }): Target => ({ kind: 'lsn', lsn: before }));
   const info = await backupFor(system, 'latest', targets.at(-1)!);
   const chain = await chainOf(system, info);
   for (const target of targets) refuseTarget(info, chain, target);
-  const hint = `free some space there, on ${host}; with --repo, the copy is made on the machine of the command`;
+  const advice = {
+    hasAside: hasAside(primary.members),
+    otherwise: `that disk is on ${host}; with --repo, the copy is made on the machine of the command`,
+  };
   const omission = await planOmission(system, info, [mistakes[0]!.databaseOid], signal);
-  await requireRoomFor({ system, info, omission }, home, hint, growth);
+  const target = { kind: 'lsn', lsn: formatLsn(parseId(mistakes[0]!.id).lsn) } as const;
+  const copy = { system, info, target, omission, moreBytes: forkBytes, disk: await diskAt(home) };
+  await requireRoomFor(control, 'copy', [copy], advice);
   const engine = await engineOfCluster(
     { ...spec.engine, version: info.major },
     { home, cluster: spec.cluster },
   );
   const bin = mistakes[0]!.kind === 'drop-database' ? await dumpTools(home, engine, host) : null;
-  return { system, info, engine, bin, hint, omission };
+  return { system, info, engine, bin, advice, omission };
 }
 
 function inspectOwn(
@@ -91,7 +100,7 @@ function inspectOwn(
 export async function plan(
   control: Control,
   scene: Scene,
-  { mistakes, growth }: { mistakes: Mistake[]; growth: number },
+  mistakes: Mistake[],
   merges: boolean,
 ): Promise<UndoResults['plan']> {
   const { steps, merging, pending, rowsOnly, hasLiving, forkBytes } = await inspectOwn(
@@ -102,7 +111,7 @@ export async function plan(
   const [mistake, ...earlier] = mistakes as [Mistake, ...Mistake[]];
   const common = { mistake, ...(earlier.length > 0 && { earlier }), hasLiving, merging };
   if (pending.length === 0) return { ...common, backup: null, steps, restores: false };
-  const { info, omission } = await meansFor(control, scene, pending, growth + forkBytes);
+  const { info, omission } = await meansFor(control, scene, pending, forkBytes);
   const size =
     omission === undefined
       ? formatBytes(info.bytes)
@@ -112,11 +121,11 @@ export async function plan(
   return { ...common, backup: info.label, steps: [copying, ...steps], restores };
 }
 
-const progressOf = ({ progress, signal }: Control, { members }: Primary): Progress => ({
+const progressOf = ({ progress, signal }: Control, primary: Primary, scratch?: Disk): Progress => ({
   signal,
   onStep: (text) => progress.step(text),
   onDetail: (text) => progress.detail(text),
-  onWrite: roomOn(members),
+  onWrite: roomOn(primary, scratch),
 });
 
 /** Says so if the cause of a failure is that the primary has changed. */
@@ -136,11 +145,11 @@ async function surveyOf(
   { progress, signal }: Control,
   { system, primary }: Scene,
   { pending, rowsOnly, parents, hasLiving, extensionTables }: Inspection,
-): Promise<{ surveyed: Surveyed[]; growth: number }> {
+): Promise<Surveyed[]> {
   const [mistake, other] = pending as [Mistake, Mistake | undefined];
   if (other === undefined && !hasLiving) {
     const before = { lsn: parseLsn(mistake.before), unread: new Map() };
-    return { surveyed: [{ mistake, before, after: null, reused: new Map() }], growth: 0 };
+    return [{ mistake, before, after: null, reused: new Map() }];
   }
   progress.step('find where the copy has to stop');
   const question = {
@@ -173,19 +182,18 @@ export async function undo(
           hint: 'run the command again',
         },
       );
-    const { surveyed, growth } = await surveyOf(control, scene, inspection);
-    const means = await meansFor(control, scene, inspection.pending, growth + inspection.forkBytes);
+    const surveyed = await surveyOf(control, scene, inspection);
+    const means = await meansFor(control, scene, inspection.pending, inspection.forkBytes);
     const copy = await scratch.create(home, markerOf(means.info, 'undo'));
     const undone = await watchingRoom(
-      copy.place.dir,
-      means.hint,
+      { work: 'copy', folder: copy.place.dir, advice: means.advice },
       control.signal,
       async (signal) => {
         const watched = { ...control, signal };
         const sources = await restoreSources(watched, copy, means, surveyed);
         progress.step(WRITING);
         const options = {
-          ...progressOf(watched, primary),
+          ...progressOf(watched, primary, await diskAt(copy.place.dir)),
           ...inspection,
           ...means,
           mistakes,

@@ -1,5 +1,5 @@
 /** What an agent does next for a branch on which nobody is working. Pure. */
-import { reserveOf } from '../../backup/copy/room.ts';
+import { reserveOf } from '../../model/space.ts';
 import type { BranchFile } from '../../contract/copies.ts';
 import type { SpaceFacts } from '../../volume/space.ts';
 
@@ -16,7 +16,7 @@ export type BranchStep = 'remove' | 'give-up' | 'stop' | 'make-room' | 'start' |
 
 /** A running branch stops at half of the reserve, and starts again when all of it is free. */
 const lacksRoom = ({ space, runs }: BranchFacts): boolean =>
-  space !== null && space.free < reserveOf(space) / (runs ? 2 : 1);
+  space !== null && space.free < reserveOf(space.total) / (runs ? 2 : 1);
 
 const STEPS: readonly [BranchStep, (facts: BranchFacts) => boolean][] = [
   ['remove', ({ state, isExpired }) => state === 'removing' || isExpired],

@@ -1,7 +1,6 @@
 /** Fills a copy (backup/copy/copy.ts) from a running server: by a clone, or by a base backup. */
 import { join } from 'node:path';
 import type { Copy, CopyStart } from '../../backup/copy/copy.ts';
-import { requireRoom } from '../../backup/copy/room.ts';
 import type { Marker } from '../../contract/member-files.ts';
 import type { BaseBackupOptions, BaseBackupProgress } from '../../engine/basebackup/basebackup.ts';
 import { openDataDirectory } from '../../engine/data-directory.ts';
@@ -11,6 +10,8 @@ import { reach } from '../../system/reach.ts';
 import type { Volume } from '../../volume/volume.ts';
 import { CHECKPOINT_MS, type PostgresClient } from './client.ts';
 import { changeRestored, openRestore, restoreCommand, writeRestoreScript } from './restore.ts';
+import { requireRoom } from '../../model/space.ts';
+import { diskAt } from '../../system/disk-space.ts';
 
 export interface CopySource {
   /** Opens a superuser's session. */
@@ -53,7 +54,8 @@ export async function copyOf(
       [],
       patient,
     );
-    await requireRoom(dir, size?.bytes ?? 0, 'free some space there, or grow the volume');
+    const need = { disk: await diskAt(dir), dataBytes: size?.bytes ?? 0 };
+    requireRoom('copy', [need], { otherwise: 'or grow the volume' });
     if (from === null) {
       await volume.createMember(dir, marker);
       await volume.makeData(dir);

@@ -60,11 +60,13 @@ export class DeltaRestore {
     signal: AbortSignal,
     onProgress: (news: Partial<RestoreReport>) => void,
   ): Promise<Made> {
-    const { place, orders, folder, environment } = this.#member;
+    const { place, orders, folder, storage, wal, environment } = this.#member;
+    const usage = wal.folder === null || wal.isMisplaced ? null : await storage.usage(signal);
     const job = await this.#job(restore, {
       do: 'verify',
       reuses: mayOverwrite(await folder.holding(), orders.record),
       sharesBlocks: traitsOf(place).onVolume,
+      walBytes: usage?.wal ?? 0,
     });
     return (await environment.machine.deltaRestore(job, signal, onProgress))!;
   }

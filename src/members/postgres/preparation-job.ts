@@ -5,6 +5,8 @@ import type { PreparationJob } from '../../jobs/restore/prepare.ts';
 import { isArchiveSlot } from '../../model/backups.ts';
 import type { MemberBase } from '../base.ts';
 import type { MemberEnvironment } from '../orders.ts';
+import { hasReplaced } from '../../model/restore.ts';
+import { walRootOf } from '../../model/storage.ts';
 
 /** The engine and the system identifier of the data that a restore prepares. */
 export async function systemToPrepare({
@@ -29,13 +31,16 @@ export async function systemToPrepare({
 export async function preparationJob(
   member: MemberBase<MemberEnvironment>,
 ): Promise<Omit<PreparationJob, 'source' | 'dir' | 'timeline'>> {
-  const { place, orders, environment } = member;
+  const { place, orders, environment, storage } = member;
   return {
     home: orders.restore?.home ?? '',
     cluster: place.cluster,
     group: place.group,
     logFile: join(place.homeDir, 'log', 'restore.log'),
     ...(await systemToPrepare(member)),
+    walRoot: walRootOf(orders.spec, place.member),
+    followers: storage.followerDisks(),
+    hasAside: hasReplaced(orders.record),
     secrets: environment.secrets,
     archiveSlots: ('slots' in orders.goal ? (orders.goal.slots ?? []) : []).filter(isArchiveSlot),
   };

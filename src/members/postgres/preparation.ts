@@ -232,7 +232,7 @@ export class Preparation {
       ...(await preparationJob(this.#member)),
       source,
       dir: storage.preparedDir(attempt.suffix),
-      room: await storage.preparedRoom(attempt.suffix),
+      volume: (await storage.preparedRoom(attempt.suffix))?.disk,
       timeline,
     };
     const made = await environment.machine.prepareRestore(job, attempt.aborter.signal, (news) =>

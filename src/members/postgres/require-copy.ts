@@ -8,7 +8,8 @@ import { PgorbitError } from '../../system/errors.ts';
 import type { Member } from './member.ts';
 
 /** @throws `unsafe` with `reinit: manual`, and `volume-full` if the copy would not fit */
-export async function requireCopyAllowed({ orders, storage, connections }: Member): Promise<void> {
+export async function requireCopyAllowed(member: Member): Promise<void> {
+  const { orders, storage, connections, wal, environment } = member;
   const { goal, record, spec } = orders;
   if (goal.kind !== 'follow' || !(record.joined || record.automatic === true)) return;
   if (spec.reinit === 'manual') throw PgorbitError.fromReport(leftToPerson(record.name));
@@ -17,6 +18,10 @@ export async function requireCopyAllowed({ orders, storage, connections }: Membe
   if (cloner !== null) return cloner.requireRoom();
   const dataBytes = await inSession(connections.to(source), (sql) => sql.dataBytes());
   const space = await storage.space();
-  const refusal = space && noRoomForCopy(record.name, dataBytes, space.freeBytes);
+  // The WAL of data that were deleted goes before the copy begins, and `folder` is null then.
+  const walSpace =
+    wal.folder && (await environment.machine.diskSpace(wal.folder.path).catch(() => null));
+  const disks = space && { ...space, ...(walSpace && { wal: walSpace }) };
+  const refusal = disks && noRoomForCopy(record, dataBytes, disks);
   if (refusal !== null) throw PgorbitError.fromReport(refusal);
 }

@@ -1,9 +1,9 @@
 /** The agent's part in preparing the data of a major upgrade: folders, and the child process. */
 import { availableParallelism } from 'node:os';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { resetNotes } from '../../engine/resets.ts';
 import type { Build, UpgradeHost, UpgradeJob } from '../../engine/upgrade/job.ts';
-import type { RestoreSource } from '../../model/restore.ts';
+import { hasReplaced, type RestoreSource } from '../../model/restore.ts';
 import type { UpgradedData } from '../../model/upgrade.ts';
 import { ASIDE } from '../storage/folders.ts';
 import { canClone } from './copy-of.ts';
@@ -59,7 +59,12 @@ export async function upgradeInto(
     name: suffix.slice(ASIDE.length),
     workDir: await folder(`${suffix}-work`, 'empty'),
     clones: room?.clones ?? canClone(volume),
-    ...(room && { storageHost: { free: room.free, folder: dirname(room.path) } }),
+    isOnStorageHost: room !== undefined,
+    room: {
+      ...(await storage.restoreDisks()),
+      ...(room && { disk: room.disk }),
+      hasAside: hasReplaced(orders.record),
+    },
     settings: orders.spec.settings,
     resetNotes: resetNotes(orders.record.resets ?? {}),
     quorum: orders.spec.commit === 'quorum',

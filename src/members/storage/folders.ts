@@ -10,17 +10,33 @@ import type { KeptFolder } from '../../model/restore.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { lockedError } from '../../volume/lock.ts';
 import { folderOfLeftover } from '../../volume/member-folder.ts';
-import { judgeSpace, type SpaceFacts, requireFree } from '../../volume/space.ts';
+import { judgeSpace, type SpaceFacts } from '../../volume/space.ts';
 import type { CloneOptions } from '../../volume/volume.ts';
 import type { MemberEnvironment, Orders } from '../orders.ts';
 import { holdingOf, type Place } from '../../common/place.ts';
 import type { Marker } from '../../contract/member-files.ts';
 import type { MemberProblem } from '../../model/report.ts';
-import { acceptingLoss, type Absence, type Predecessor, type Room, type User } from './storage.ts';
+import {
+  acceptingLoss,
+  type Absence,
+  type Predecessor,
+  type RestoreDisks,
+  type Room,
+  type User,
+} from './storage.ts';
+import {
+  type Disk,
+  disksInUse,
+  type MemberDisks,
+  movedWal,
+  recloneNeeds,
+  requireRoom,
+} from '../../model/space.ts';
+import { walRootOf } from '../../model/storage.ts';
 
 export type StorageEnvironment = Pick<
   MemberEnvironment,
-  'machine' | 'account' | 'volume' | 'storageHost'
+  'machine' | 'account' | 'volume' | 'storageHost' | 'others'
 >;
 
 /** Data are set aside as `<member>.aside-<incarnation>`. */
@@ -169,10 +185,25 @@ export abstract class Folders {
   ): Promise<void> {
     const { volume, machine, account } = this.environment;
     const [kept, dir] = [await this.#dataBefore(number), this.pathOf(suffix)];
-    if (volume.driver === 'copy') {
-      const { logical, free } = await volume.usage([{ name: this.place.member, dir: kept }]);
-      requireFree(dir, logical, free);
-    }
+    const folders = { dataDir: join(kept, 'data'), logs: [], asides: [] };
+    const usage = await machine.diskUsage(
+      account,
+      folders,
+      options.signal ?? new AbortController().signal,
+    );
+    const { tables = 0, wal: walBytes = 0 } = usage ?? {};
+    const disks = await this.restoreDisks();
+    const copied = { disk: disks.disk, dataBytes: tables, walBytes };
+    // `--discard` would delete the very data that are wanted.
+    requireRoom(
+      'restore',
+      [
+        ...(volume.driver === 'copy' ? [copied] : []),
+        ...movedWal(disks.walDisk, walBytes),
+        ...this.followerDisks().flatMap((one) => recloneNeeds(one, tables)),
+      ],
+      { hasAside: false },
+    );
     await volume.cloneMember(kept, dir, options);
     if (kept === this.pathOf(`${REPLACED}${number}`)) return;
     // A member that reuses its old files renames their control file before it changes any of them.
@@ -203,6 +234,29 @@ export abstract class Folders {
       'operation-failed',
       `${this.place.member} has no data of PostgreSQL ${system.engine.version} any more`,
       { hint: '`pgorbit restore --as NAME` restores a backup of that version as a new cluster' },
+    );
+  }
+
+  async restoreDisks(): Promise<RestoreDisks> {
+    const { dir, member } = this.place;
+    const measure = async (path: string): Promise<Disk> => ({
+      ...(await this.environment.machine.diskSpace(path)),
+      place: `the disk of ${path}`,
+    });
+    const root = walRootOf(this.orders().spec, member);
+    return {
+      disk: await measure(dirname(dir)),
+      walDisk: root === null ? undefined : await measure(root),
+    };
+  }
+
+  followerDisks(): MemberDisks[] {
+    const { others, volume } = this.environment;
+    const { storage } = this.place;
+    const copies = storage === 'local' || (storage === 'shared' && volume.driver === 'copy');
+    if (!copies) return [];
+    return (others?.() ?? []).flatMap((one) =>
+      one.role === 'logger' ? [] : (disksInUse(one) ?? []),
     );
   }
 

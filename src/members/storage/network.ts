@@ -28,7 +28,7 @@ import {
   requireRoomIn,
 } from './folders.ts';
 import { ImageWatch } from './image-watch.ts';
-import { PreparedImages } from './prepared-images.ts';
+import { PreparedImages, volumeDisk } from './prepared-images.ts';
 import {
   acceptingLoss,
   type Absence,
@@ -382,7 +382,7 @@ export class NetworkStorage extends Folders implements MemberStorage {
 
   override async preparedRoom(suffix: string): Promise<Room> {
     const { space, clones } = await this.#look();
-    return { path: this.pathOf(suffix), free: space.free, clones };
+    return { disk: volumeDisk(this.pathOf(suffix), space), clones };
   }
 
   override async openPrepared(suffix: string): Promise<void> {

@@ -11,7 +11,8 @@ import { attachmentOf, memberDirIn } from '../../volume/network/attachment.ts';
 import type { CloneOptions } from '../../volume/volume.ts';
 import type { Place } from '../../common/place.ts';
 import { ASIDE, PREPARED, type StorageEnvironment } from './folders.ts';
-import { requireFree } from '../../volume/space.ts';
+import { type Disk, requireRoom } from '../../model/space.ts';
+import type { SpaceFacts } from '../../volume/space.ts';
 
 /** How a member reaches its images. */
 export interface ImageAccess {
@@ -79,7 +80,9 @@ export class PreparedImages {
     try {
       await this.#require(from, true);
       const source = { name: this.#place.member, dir: this.dirOf(from) };
-      requireFree(this.#images.pathOf(suffix), (await volume.usage([source])).logical, space.free);
+      const { logical: dataBytes } = await volume.usage([source]);
+      const disk = volumeDisk(this.#images.pathOf(suffix), space);
+      requireRoom('restore', [{ disk, dataBytes }], { hasAside: false });
       await this.create(suffix, null, options.signal);
       await volume.cloneMember(source.dir, dir, options);
     } finally {
@@ -134,3 +137,10 @@ export class PreparedImages {
       });
   }
 }
+
+/** The volume of a storage host that has the image at `path`. */
+export const volumeDisk = (path: string, { free, total }: SpaceFacts): Disk => ({
+  place: dirname(path),
+  freeBytes: free,
+  totalBytes: total,
+});

@@ -12,6 +12,7 @@ import type { Marker } from '../../contract/member-files.ts';
 import type { MemberProblem } from '../../model/report.ts';
 import type { EventDraft } from '../../system/event.ts';
 import type { ErrorReport } from '../../system/errors.ts';
+import type { Disk, MemberDisks } from '../../model/space.ts';
 
 /** The member's server, for storage that can be lost while it runs. */
 export interface User {
@@ -30,11 +31,15 @@ export interface Absence {
   error: ErrorReport | null;
 }
 
+/** Where the data of a restore or an upgrade are prepared, and where their WAL moves afterwards. */
+export interface RestoreDisks {
+  disk: Disk;
+  walDisk: Disk | undefined;
+}
+
 /** What a storage host has for prepared data. */
 export interface Room {
-  /** Their place, in words for people. */
-  path: string;
-  free: number;
+  disk: Disk;
   /** Whether clonePrepared() works. Such a clone is atomic. */
   clones: boolean;
 }
@@ -107,6 +112,9 @@ export interface MemberStorage {
     suffix: string,
     options: CloneOptions & { marker: Marker },
   ): Promise<void>;
+  restoreDisks(): Promise<RestoreDisks>;
+  /** Those of the members that get a full copy of the data after a restore in place. */
+  followerDisks(): MemberDisks[];
   /** The space for prepared data, if their own file system does not show it. */
   preparedRoom(suffix: string): Promise<Room | undefined>;
   /** Makes prepared data available, also after a crash. @throws `operation-failed` if they are gone */

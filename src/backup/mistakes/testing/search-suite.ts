@@ -233,11 +233,10 @@ export function searchSuite(version: number): void {
     expect(mistakes[3]!.inserted).toMatchObject([{ name: 'public.audit' }]);
   });
 
-  test('finds several transactions at once, and by how much the data grow until then', async () => {
+  test('finds several transactions at once', async () => {
     await backUp();
     const since = await now();
     await sql(table('large', 100_000), 'create index on large (a)');
-    const bytes = Number(await sql("select pg_total_relation_size('large')"));
     await sql('drop table large', table('large', 50_000), 'drop table large');
     const { mistakes } = await list(since);
     const found = await findMistakes(
@@ -245,8 +244,7 @@ export function searchSuite(version: number): void {
       mistakes.map(({ id }) => id.toLowerCase()),
       QUIET,
     );
-    expect(found.mistakes).toEqual(mistakes);
-    expect(found.growth / bytes).toBeCloseTo(1, 1);
+    expect(found).toEqual(mistakes);
   });
 
   test('follows databases that are copied, moved and renamed, in another encoding', async () => {

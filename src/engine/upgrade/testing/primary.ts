@@ -137,6 +137,12 @@ export class TestPrimary {
         settings: {},
         resetNotes: '',
         quorum: false,
+        isOnStorageHost: false,
+        room: {
+          disk: { place: 'the disk', freeBytes: 2 ** 40, totalBytes: 2 ** 40 },
+          walDisk: undefined,
+          hasAside: false,
+        },
         rehearse: false,
         jobs: 2,
         ...attempt.job,

@@ -9,7 +9,8 @@ import { displayName } from '../../../decide/group/goals.ts';
 import { orStartAfresh } from '../../../model/repair.ts';
 import type { Member } from '../member.ts';
 import { ownTablespaces } from '../tablespaces.ts';
-import { formatBytes } from '../../../common/units.ts';
+import { hasReplaced } from '../../../model/restore.ts';
+import { disksOf, waitForRoom } from '../../../model/space.ts';
 
 /**
  * A rewind usually follows a promotion. It begins after this time, so that the first commits on the
@@ -110,17 +111,12 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
   }
 }
 
-/** Beside its new blocks, a rewound member needs space for the next WAL. */
-const WAL_BYTES = 32 * 2 ** 20;
-
-async function requireRoom({ storage, place }: Member, growth: number): Promise<void> {
+async function requireRoom({ storage, place, orders }: Member, dataBytes: number): Promise<void> {
   const space = await storage.space();
-  if (space === null || space.freeBytes >= growth + WAL_BYTES) return;
-  // The figure is rounded, because each new message is an event.
-  const needed = formatBytes(Math.ceil(growth / WAL_BYTES + 1) * WAL_BYTES);
-  throw new PgorbitError(
-    'volume-full',
-    `it keeps its data, and waits for ${needed} of free space to be rewound`,
-    { hint: `free space on its disk; ${orStartAfresh(place.member, place.dataDir)}` },
-  );
+  if (space === null) return;
+  const refusal = waitForRoom('rewind', [{ disk: disksOf(place.member, space).data, dataBytes }], {
+    hasAside: hasReplaced(orders.record),
+    otherwise: orStartAfresh(place.member, place.dataDir),
+  });
+  if (refusal !== null) throw PgorbitError.fromReport(refusal);
 }
