@@ -306,16 +306,19 @@ test.skipIf(whyNot !== null)(
         member,
       );
     const codes = async () => (await cluster.member('n1')).problems.map(({ code }) => code);
-    await up(`storage: local, wal: ${root}, settings: { shared_buffers: 16MB }`);
+    await up(
+      `storage: local, wal: ${root}, settings: { shared_buffers: 16MB, max_slot_wal_keep_size: 4GB }`,
+    );
+    await expect.poll(() => limitsOf('n1')).toBe('128MB 4GB');
     await askMember(cluster, "select pg_create_physical_replication_slot('late', true)");
     for (let i = 0; i < 22; i++)
       await askMember(cluster, "select pg_logical_emit_message(true, 'x', ''), pg_switch_wal()");
 
-    const { stdout } = await cluster.cli('set', 'memory=256MB', '--dry-run');
+    const { stdout } = await cluster.cli('set', 'max_slot_wal_keep_size=', '--dry-run');
     expect(stdout).toMatch(
       /^max_slot_wal_keep_size +307MB .* 20% of 4608MB of disk \/ 3 members$/m,
     );
-    await cluster.must('set', 'memory=256MB');
+    await cluster.must('set', 'max_slot_wal_keep_size=');
     for (const name of ['n2', 'n3']) await expect.poll(() => limitsOf(name)).toBe('128MB 307MB');
     await expect.poll(codes).toContain('wal-limit-too-high');
     await cluster.must('down');

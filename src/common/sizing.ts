@@ -1,4 +1,4 @@
-/** Measures this machine for the groups with `memory`. Each size is read once, so that settings stay. */
+/** Measures this machine for derived settings. Each size is read once, so that they stay. */
 import type { Place } from './place.ts';
 import { deriveSettings, sharingOf, type Capacity } from '../manifest/sizing.ts';
 import type { DerivedSetting } from '../model/report.ts';
@@ -19,6 +19,9 @@ export class HostSizing {
   ): Promise<{ derived: DerivedSetting[]; servers: number }> {
     this.#memory ??= usableMemory();
     const sharing = sharingOf(spec, place.host);
+    // A volume has its own guards against filling up.
+    if (group.memory === undefined && place.storage !== 'local')
+      return { derived: [], servers: sharing.servers };
     // A volume with a size can grow, and one on a storage host can't be measured from here.
     const volume = place.storage === 'local' ? undefined : spec.volumes[group.volume ?? ''];
     const bytes = volume?.size ?? (place.storage === 'network' ? 0 : await this.#diskOf(place));
@@ -28,14 +31,16 @@ export class HostSizing {
     return { derived, servers: sharing.servers };
   }
 
-  /** 0 for a broken disk, whose member still has to get its orders. */
   async #diskOf(place: Disk): Promise<number> {
-    const bytes =
-      this.#disks.get(place) ?? (await diskSpace(place.dir).catch(() => null))?.totalBytes ?? 0;
+    const bytes = this.#disks.get(place) ?? (await sizeOfDisk(place.dir));
     this.#disks.set(place, bytes);
     return bytes;
   }
 }
+
+/** 0 for a broken disk, whose member still has to get its orders. */
+export const sizeOfDisk = async (path: string): Promise<number> =>
+  (await diskSpace(path).catch(() => null))?.totalBytes ?? 0;
 
 const serversOn = ({ groups }: ClusterSpec, volume: string): number =>
   Object.values(groups)

@@ -9,7 +9,7 @@ import { diffSpecs, formatChanges } from './diff.ts';
 import { setGroupKey } from './edit.ts';
 import { formatErrors } from './format.ts';
 import { loadManifest } from './load.ts';
-import { deriveSettings, sharingOf } from './sizing.ts';
+import { deriveSettings, sharingOf, withWalDisk } from './sizing.ts';
 
 const GB = 1024 ** 3;
 const manifest = (key = '', more = ''): string => `cluster: c
@@ -123,4 +123,19 @@ test('doctor suggests `memory` to a group that nobody has sized', () => {
   expect(judgeSizing(24 * GB, '', [spec()]).mend).toContain(AUTO);
   const sized = [spec(AUTO), spec('settings: { shared_buffers: 1GB }')];
   expect(judgeSizing(24 * GB, '', sized).state).toBe('ok');
+});
+
+test('without `memory`, only a small disk lowers the limits of WAL', () => {
+  const sharing = sharingOf(spec(), 'h1');
+  const ofData = (bytes: number, settings = {}) =>
+    deriveSettings({ settings }, sharing, { memory: GB, disk: { bytes, servers: 1 } });
+  const ofWal = (bytes: number, memory?: number) =>
+    withWalDisk(ofData(5 * GB), { settings: {}, ...(memory && { memory }) }, { bytes, servers: 1 });
+  const values = (limits: { value: string }[]) => limits.map(({ value }) => value);
+  expect(values(ofData(5 * GB))).toEqual(['256MB', '1GB']);
+  expect(values(ofData(5 * GB, { max_wal_size: '2GB' }))).toEqual(['1GB']);
+  expect(ofData(10 * GB)).toEqual([]);
+  expect(values(ofWal(10 * GB))).toEqual(['512MB', '2GB']);
+  expect(ofWal(40 * GB)).toEqual([]);
+  expect(values(ofWal(40 * GB, GB))).toEqual(['2GB', '8GB']);
 });

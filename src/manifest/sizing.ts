@@ -5,11 +5,18 @@
 import type { DerivedSetting } from '../model/report.ts';
 import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
 import { isLoopback } from '../system/addresses.ts';
-import { formatSize } from './units.ts';
+import { formatSize, parseSize } from './units.ts';
 
 const MB = 1024 ** 2;
 const GB = 1024 ** 3;
 export const LEAST_MEMORY = 128 * MB;
+/** The limits of WAL that a server has unless they are set or derived. */
+const WAL_LIMITS: Readonly<Record<string, number>> = {
+  max_wal_size: GB,
+  max_slot_wal_keep_size: 4 * GB,
+};
+/** Without `memory`, a disk that also has the data keeps these limits if they take at most half of it. */
+const SMALL_DISK = 10 * GB;
 
 /** The PostgreSQL servers that a manifest places on one machine. */
 export interface Sharing {
@@ -81,7 +88,8 @@ export function deriveSettings(
   sharing: Sharing,
   { memory: total, disk }: Capacity,
 ): DerivedSetting[] {
-  if (wanted === undefined) return [];
+  if (wanted === undefined)
+    return disk !== null && disk.bytes < SMALL_DISK ? deriveWalLimits({ settings }, disk) : [];
   const memory = memoryOf(wanted, sharing, total);
   const connections = Number(settings['max_connections']) || 100;
   const session: Basis = [memory[0] / connections, `${memory[1]} / ${connections} connections`];
@@ -93,12 +101,18 @@ export function deriveSettings(
     // A query may use it several times, and twice for each hash table.
     part('work_mem', 10, session, 4 * MB, 256 * MB),
   ];
-  return [...unset(derived, settings), ...(disk === null ? [] : deriveWalLimits(settings, disk))];
+  return [
+    ...unset(derived, settings),
+    ...(disk === null ? [] : deriveWalLimits({ memory: wanted, settings }, disk)),
+  ];
 }
 
-/** @param disk the one that has the WAL */
-export function deriveWalLimits(
-  settings: GroupSpec['settings'],
+/**
+ * Without `memory`, the defaults are only lowered.
+ * @param disk the one that has the WAL
+ */
+function deriveWalLimits(
+  { memory, settings }: Pick<GroupSpec, 'memory' | 'settings'>,
   disk: NonNullable<Capacity['disk']>,
 ): DerivedSetting[] {
   const [bytes, shares] = [coarse(disk.bytes), disk.servers];
@@ -108,8 +122,19 @@ export function deriveWalLimits(
     part('max_wal_size', 5, [bytes / shares, text], 128 * MB, 16 * GB),
     part('max_slot_wal_keep_size', 20, [bytes / shares, text], 256 * MB, 1024 * GB),
   ];
-  return unset(limits, settings);
+  return unset(limits, settings).filter(
+    ({ name, value }) => memory !== undefined || parseSize(value)! < WAL_LIMITS[name]!,
+  );
 }
+
+/** Replaces the limits of WAL by those that suit a disk of its own. */
+export const withWalDisk = (
+  derived: readonly DerivedSetting[],
+  ...rest: Parameters<typeof deriveWalLimits>
+): DerivedSetting[] => [
+  ...derived.filter(({ name }) => !(name in WAL_LIMITS)),
+  ...deriveWalLimits(...rest),
+];
 
 const unset = (derived: DerivedSetting[], settings: GroupSpec['settings']): DerivedSetting[] =>
   derived.filter(({ name }) => !Object.hasOwn(settings, name));

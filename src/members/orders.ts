@@ -67,8 +67,7 @@ export interface Orders {
   record: MemberRecord;
   spec: GroupSpec;
   /**
-   * Present if the group has `memory`. The settings are those for WAL in the data directory, and
-   * `servers` share the member's machine.
+   * The settings are those for WAL in the data directory, and `servers` share the member's machine.
    */
   sizing?: { derived: DerivedSetting[]; servers: number };
   systemIdentifier: string | null;

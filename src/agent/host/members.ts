@@ -394,8 +394,7 @@ export class HostMembers {
     const running = this.#running.get(key);
     if (running?.leaves != null) orders.goal = goalOf(member, true);
     if (running !== undefined && isFor(running, member)) {
-      if (group.memory !== undefined)
-        orders.sizing = await this.#sizing.of(spec, group, running.place);
+      orders.sizing = await this.#sizing.of(spec, group, running.place);
       this.#tellSecrets(running);
       running.runner.obey(orders);
       return;
@@ -407,7 +406,7 @@ export class HostMembers {
     const { account, view, log, tell } = this.#options;
     if (view.cluster === null || view.secrets === null) return;
     const { place, ...storage } = await this.#settle(spec, view.cluster.document.id, group, member);
-    if (group.memory !== undefined) orders.sizing = await this.#sizing.of(spec, group, place);
+    orders.sizing = await this.#sizing.of(spec, group, place);
     const shown = (): GroupStatus | undefined =>
       this.#options.status()?.groups.find(({ name }) => name === record.group);
     const environment = {

@@ -55,14 +55,18 @@ async function list(context: Context, wanted: string | undefined): Promise<void>
   const [{ spec }, status] = await withClusterToRead(context, async (cluster) => {
     const document = await cluster.document();
     const derives = Object.values(document.spec.groups).some(({ memory }) => memory !== undefined);
-    return [document, derives ? await cluster.status() : null] as const;
+    // Without `memory`, only a small disk has derived settings, and the list can do without them.
+    const asked = derives ? cluster.status() : cluster.status().catch(() => null);
+    return [document, await asked] as const;
   });
   const groups = Object.values(spec.groups)
     .filter(({ name }) => name === (wanted ?? name))
     .map((group) => ({
       name: group.name,
       settings: settingsOf(group),
-      ...(group.memory !== undefined && { derived: derivedIn(status, group.name) }),
+      ...((group.memory !== undefined || derivedIn(status, group.name).length > 0) && {
+        derived: derivedIn(status, group.name),
+      }),
     }));
   if (groups.length === 0)
     throw new PgorbitError(

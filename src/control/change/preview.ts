@@ -1,10 +1,10 @@
 /** What a dry run shows besides the changes and the statements. */
 import { readManifest } from '../../common/client/admin.ts';
 import type { Control } from '../../common/control.ts';
-import { HostSizing } from '../../common/sizing.ts';
+import { HostSizing, sizeOfDisk } from '../../common/sizing.ts';
 import { pendingRestarts } from '../../decide/cluster/health.ts';
 import { restartsAll } from '../../decide/cluster/compare.ts';
-import { deriveSettings, type Sharing, sharingOf } from '../../manifest/sizing.ts';
+import { deriveSettings, type Sharing, sharingOf, withWalDisk } from '../../manifest/sizing.ts';
 import { type ManifestValue, valuesOf } from '../../manifest/values.ts';
 import type { Change } from '../../model/change.ts';
 import { shownField } from '../../model/conceal.ts';
@@ -77,17 +77,18 @@ async function derivedIn(
   remote: string[],
 ): Promise<Derived[]> {
   const sizing = new HostSizing();
-  const ofMemory = async (group: GroupSpec, member: MemberSpec): Promise<DerivedSetting[]> => {
-    if (group.memory === undefined) return [];
+  const ofMachine = async (group: GroupSpec, member: MemberSpec): Promise<DerivedSetting[]> => {
     const { host, role, path } = member;
-    if (remote.includes(host)) return unmeasured(group, sharingOf(spec, host));
+    if (remote.includes(host))
+      return group.memory === undefined ? [] : unmeasured(group, sharingOf(spec, host));
     const volume = spec.volumes[(role === 'standby' ? member.volume : group.volume) ?? ''];
     const shared = volume !== undefined && role !== 'standby' ? 'shared' : 'local';
     const storage = volume?.host === undefined ? shared : 'network';
     const wal = walRootOf(group, member.name);
-    const dir = wal ?? volume?.path ?? path ?? home;
-    return (await sizing.of(spec, group, { host, storage: wal === null ? storage : 'local', dir }))
-      .derived;
+    const dir = volume?.path ?? path ?? home;
+    const { derived, servers } = await sizing.of(spec, group, { host, storage, dir });
+    const bytes = wal === null ? 0 : await sizeOfDisk(wal);
+    return bytes === 0 ? derived : withWalDisk(derived, group, { bytes, servers });
   };
   const written = new Set(values.map(({ key }) => key.toLowerCase()));
   const derived: Derived[] = [];
@@ -100,7 +101,7 @@ async function derivedIn(
         reason: 'other keys of the manifest need it',
       }));
     for (const member of serversOf(group))
-      for (const setting of [...(await ofMemory(group, member)), ...implied])
+      for (const setting of [...(await ofMachine(group, member)), ...implied])
         derived.push({ group: group.name, member: member.name, ...setting });
   }
   return derived;

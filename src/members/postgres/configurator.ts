@@ -81,7 +81,7 @@ export class Configurator {
     return this.#loaded?.reloads ?? null;
   }
 
-  /** The settings that follow from `memory`, as of the last look at the configuration. */
+  /** The settings that follow from `memory` and the disks, as of the last look at the configuration. */
   get fitted(): Fitted | undefined {
     return this.#fitted;
   }
@@ -233,7 +233,7 @@ export class Configurator {
     const logical = (this.#runsLogical ||= member.observation?.walLevel === 'logical');
     this.#fitted =
       orders.sizing &&
-      fitWalLimits(orders.sizing, spec.settings, {
+      fitWalLimits(orders.sizing, spec, {
         diskBytes: member.wal.diskBytes,
         config,
         observation: member.observation,

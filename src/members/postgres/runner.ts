@@ -165,7 +165,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     if (upstreamStall !== null) report.upstreamStall = upstreamStall;
     report.disk = this.disk.report;
     const { derived } = member.configurator.fitted ?? member.orders.sizing ?? {};
-    if (derived !== undefined) report.derivedSettings = derived;
+    if (derived?.length) report.derivedSettings = derived;
     if (this.keptData !== undefined) report.keptData = this.keptData;
     const restore = member.delta.report ?? this.#preparation.report;
     if (restore !== undefined) report.restore = restore;

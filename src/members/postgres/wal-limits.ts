@@ -1,11 +1,12 @@
 /** Fits the derived limits of WAL to the disk that has a member's WAL, and to its slots. Pure. */
 import { settingsIn } from '../../engine/config.ts';
-import { deriveWalLimits } from '../../manifest/sizing.ts';
+import { withWalDisk } from '../../manifest/sizing.ts';
 import { parseSize } from '../../manifest/units.ts';
 import type { DerivedSetting } from '../../model/report.ts';
 import type { Orders } from '../orders.ts';
 import type { Observation } from './observe.ts';
 import type { Finding } from './problems.ts';
+import type { GroupSpec } from '../../model/spec.ts';
 
 const SLOT_LIMIT = 'max_slot_wal_keep_size';
 /** A lower limit applies once no slot holds more than this share of it, and so none is at risk. */
@@ -28,16 +29,13 @@ export interface Fitted {
 /** The next checkpoint would invalidate a slot that holds more than the limit, so that one waits. */
 export function fitWalLimits(
   sizing: NonNullable<Orders['sizing']>,
-  settings: Record<string, string>,
+  group: Pick<GroupSpec, 'memory' | 'settings'>,
   { diskBytes, config, observation }: WalFacts,
 ): Fitted {
-  const limits =
+  const derived =
     diskBytes === null
-      ? []
-      : deriveWalLimits(settings, { bytes: diskBytes, servers: sizing.servers });
-  const derived = [
-    ...new Map([...sizing.derived, ...limits].map((one) => [one.name, one])).values(),
-  ];
+      ? sizing.derived
+      : withWalDisk(sizing.derived, group, { bytes: diskBytes, servers: sizing.servers });
   const wanted = derived.find(({ name }) => name === SLOT_LIMIT);
   if (wanted === undefined) return { derived, problems: [] };
   const value = settingsIn(config ?? '').get(SLOT_LIMIT) ?? '';
