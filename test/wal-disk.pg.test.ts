@@ -2,7 +2,8 @@
 import { mkdir, readdir, readlink, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
-import { readPlace } from '../src/volume/wal-disk/marks.ts';
+import { memberDir } from '../src/system/home.ts';
+import { readPlace, writeCounter, writePlace } from '../src/volume/wal-disk/marks.ts';
 import { askMember, targetsIn } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { targetsOf } from './support/connect.ts';
@@ -333,3 +334,29 @@ test.skipIf(whyNot !== null)(
     await expect.poll(codes).not.toContain('wal-limit-too-high');
   },
 );
+
+describe.skipIf(whyNot !== null)(`a disk that fails during a move${NOTE}`, () => {
+  longTest('loses the leftover folder when it is back', async () => {
+    cluster = await TestCluster.open();
+    const root = join(cluster.folder, 'wal');
+    await mkdir(root);
+    await mustRun('mount', ['-t', 'tmpfs', '-o', 'size=1g,mode=755', 'none', root]);
+    onTestFinished(() => cluster.destroy());
+    await up(`storage: local, wal: ${root}`);
+    await cluster.must('stop', 'n3');
+    const left = (await readdir(root)).find((name) => name.startsWith('test-main-n3-'))!;
+    const dir = join(memberDir(cluster.home, 'test', 'h1', 'main', 'n3'), 'storage');
+    const place = (await readPlace(dir))!;
+    const next = { ...place.folder!, path: join(root, 'test-main-n3-interrupted') };
+    await mustRun('cp', ['-a', join(root, left), next.path]);
+    await writeCounter(next, 0);
+    await mustRun('mount', ['--bind', '-o', 'ro', next.path, next.path]);
+    await writePlace(dir, { ...place, next });
+    await cluster.must('start', 'n3');
+    expect(await readPlace(dir)).toMatchObject({ folder: place.folder, former: [next] });
+    await mustRun('umount', [next.path]);
+    await expect.poll(() => readdir(root)).toHaveLength(NAMES.length);
+    await expect.poll(() => readPlace(dir)).not.toHaveProperty('former');
+    expect(await readdir(root)).toContain(left);
+  });
+});

@@ -66,6 +66,8 @@ export function machineOf(agent: ModelAgent): Machine {
       moveWal: notSimulated,
       requireWholeWal: async () => {},
       settleMove: async () => {},
+      removeFormer: notSimulated,
+      forgetFormer: notSimulated,
       disownWal: async () => {},
     },
     isReadOnly: async () => false,

@@ -4,6 +4,7 @@ import { detachment } from '../model/report.ts';
 import {
   boolean,
   integer,
+  list,
   map,
   nullable,
   number,
@@ -60,6 +61,8 @@ export const WAL_PLACE = format({
     folder: nullable(walFolder),
     /** Present during a move. */
     next: optional(nullable(walFolder)),
+    /** Folders that moves have given up, until they are known to be deleted. */
+    former: optional(list(walFolder)),
     counter: number,
     /** A position up to which the server has had WAL on disk since its last start. */
     reached: optional(text),

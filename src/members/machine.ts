@@ -98,7 +98,14 @@ import {
   readPlace,
   requireWholeWal,
 } from '../volume/wal-disk/marks.ts';
-import { disownWal, isCutShort, moveWal, settleMove } from '../volume/wal-disk/move.ts';
+import {
+  disownWal,
+  forgetFormer,
+  isCutShort,
+  moveWal,
+  removeFormer,
+  settleMove,
+} from '../volume/wal-disk/move.ts';
 import type { DiskSpace } from '../model/disk.ts';
 
 const kept = new KeptReads();
@@ -227,6 +234,8 @@ export const MACHINE = {
     requireWholeWal,
     moveWal,
     settleMove,
+    removeFormer,
+    forgetFormer,
     disownWal,
   },
 

@@ -11,6 +11,7 @@ import type { MemberEnvironment } from '../orders.ts';
 import type { Observation } from './observe.ts';
 
 const COUNT_EVERY_MS = 500;
+const SWEEP_EVERY_MS = 10_000;
 
 type Parts = MemberBase<MemberEnvironment> & {
   data: DataDirectory;
@@ -27,6 +28,8 @@ export class WalDisk {
   #counting: Promise<void> | null = null;
   /** The size of a folder's disk is read once, so that the settings stay. */
   #measured = { path: '', bytes: 0 };
+  /** The deletion of former folders: when it may be tried again, and those that are gone. */
+  #swept = { notBefore: -Infinity, gone: [] as string[] };
   #failure: MemberProblem | null = null;
   #lost: MemberProblem | null = null;
 
@@ -62,6 +65,7 @@ export class WalDisk {
     this.folder = found?.folder ?? null;
     if (found?.next !== undefined && !runs) await this.#settle().catch(() => undefined);
     await this.#measure(found?.counter ?? 0);
+    if (found?.former?.length) this.#sweep(found.former);
     const position = runs ? `${observation?.lsn} ${observation?.received}` : '';
     const at = this.#member.now();
     if (!runs) this.#lost = null;
@@ -76,6 +80,28 @@ export class WalDisk {
       .then((fault) => this.#noteLost(runs ? fault : null))
       .catch((error: unknown) => environment.log.debug({ err: error }, 'the WAL was not counted'))
       .finally(() => (this.#counting = null));
+  }
+
+  /** Their disk may hang, so nothing waits for the deletion. */
+  #sweep(former: readonly WalFolder[]): void {
+    const { place, environment } = this.#member;
+    const { walDisk } = environment.machine;
+    const { notBefore, gone } = this.#swept;
+    if (gone.length > 0 && this.#counting === null) {
+      this.#swept.gone = [];
+      this.#counting = walDisk
+        .forgetFormer(place.dir, gone)
+        .catch((err: unknown) => environment.log.debug({ err }, 'deleted WAL is still recorded'))
+        .finally(() => (this.#counting = null));
+    } else if (this.#member.now() >= notBefore) {
+      this.#swept.notBefore = Infinity;
+      void walDisk
+        .removeFormer(former)
+        .then(
+          (paths) =>
+            (this.#swept = { notBefore: this.#member.now() + SWEEP_EVERY_MS, gone: paths }),
+        );
+    }
   }
 
   /** Without the folder's mark, the path may lead to the disk below an empty mount point. */

@@ -147,5 +147,7 @@ async function removeWithReserve(path: string): Promise<void> {
 /** For a member's folder that is being deleted. A damaged record or disk must not prevent that. */
 export async function removeWalOf(dir: string): Promise<void> {
   const place = await readPlace(dir).catch(() => null);
-  await Promise.allSettled([place?.folder, place?.next].map(removeWalFolder));
+  await Promise.allSettled(
+    [place?.folder, place?.next, ...(place?.former ?? [])].map(removeWalFolder),
+  );
 }

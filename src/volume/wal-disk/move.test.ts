@@ -14,7 +14,7 @@ import {
   writeCounter,
   writePlace,
 } from './marks.ts';
-import { moveWal, settleMove } from './move.ts';
+import { forgetFormer, moveWal, removeFormer, settleMove } from './move.ts';
 
 const account = openAccount(null);
 afterAll(() => account.close());
@@ -70,6 +70,23 @@ test('a move that fails changes nothing', async () => {
   await expect(moveWal(dir, account, { root, name: 'n1' })).rejects.toThrow(/ENOTDIR|EEXIST/);
   expectWhole();
   expect(await readPlace(dir)).toBeNull();
+});
+
+test('a folder whose disk is away stays in the record, until it is deleted', async () => {
+  const { dir, root, expectWhole } = member();
+  await moveWal(dir, account, { root, name: 'n1' });
+  const place = (await readPlace(dir))!;
+  const left = place.folder!;
+  const away = { ...left, mount: root };
+  await writePlace(dir, { ...place, folder: away });
+  await moveWal(dir, account, null);
+  expect(await removeFormer([away])).toEqual([]);
+  expect(await readPlace(dir)).toMatchObject({ folder: null, former: [away] });
+  expect(readdirSync(root)).toHaveLength(1);
+  await forgetFormer(dir, await removeFormer([left]));
+  expect(readdirSync(root)).toEqual([]);
+  expect(await readPlace(dir)).toBeNull();
+  expectWhole();
 });
 
 test('only a crash between the two counters is no fault, and a fault stays', async () => {

@@ -3,10 +3,11 @@
  * recorded first, and pg_wal itself then says which of the two counts.
  */
 import { randomBytes } from 'node:crypto';
-import { join } from 'node:path';
-import type { WalFolder } from '../../contract/member-files.ts';
+import { dirname, join } from 'node:path';
+import type { WalFolder, WalPlace } from '../../contract/member-files.ts';
 import type { Account } from '../../system/account.ts';
 import { removeDurable, syncFolder } from '../../system/durable.ts';
+import { errnoOf } from '../../system/errors.ts';
 import { makePassable, syncTree } from '../../system/files.ts';
 import { giveTo } from '../../system/os-user.ts';
 import { mkdir } from '../../system/paths/fs.ts';
@@ -23,15 +24,47 @@ import {
 } from './marks.ts';
 import { lacksSegment, settleWal, switchWal } from './tasks.ts';
 
+const NOT_MOVED: WalPlace = { format: 1, folder: null, counter: 0 };
+const NO_FOLDER = new Set(['ENOENT', 'ENOTDIR']);
+
 /** Completes a move that has replaced pg_wal, and otherwise takes it back. */
 export async function settleMove(dir: string, account: Account): Promise<void> {
-  const { next, ...place } = (await readPlace(dir)) ?? { folder: null, counter: 0 };
+  const { next, ...place } = (await readPlace(dir)) ?? NOT_MOVED;
   if (next === undefined) return;
   const link = await account.run(settleWal, { data: await dataIn(dir, account) });
   const [folder, spare] = link === walIn(next) ? [next, place.folder] : [place.folder, next];
   // The disk of the spare one may be the reason for the move, or for its failure.
-  await removeWalFolder(spare).catch(() => undefined);
-  await (folder === null ? disownWal(dir) : writePlace(dir, { ...place, format: 1, folder }));
+  const former = [...(place.former ?? []), ...(spare === null ? [] : [spare])];
+  await writePlace(dir, { ...place, folder, former });
+  await forgetFormer(dir, await removeFormer(spare === null ? [] : [spare]));
+}
+
+/** @returns the paths of those that are gone for good, which only a disk that works can show */
+export async function removeFormer(folders: readonly WalFolder[]): Promise<string[]> {
+  const remove = async (folder: WalFolder): Promise<boolean> => {
+    const root = dirname(folder.path);
+    if ((await mountOf(root)) !== folder.mount) return false;
+    await removeWalFolder(folder);
+    await syncFolder(root);
+    return true;
+  };
+  const gone: string[] = [];
+  for (const folder of folders)
+    if (await remove(folder).catch((error: unknown) => NO_FOLDER.has(errnoOf(error) ?? '')))
+      gone.push(folder.path);
+  return gone;
+}
+
+/** @param gone a result of removeFormer() */
+export async function forgetFormer(dir: string, gone: readonly string[]): Promise<void> {
+  const found = await readPlace(dir);
+  if (found === null) return;
+  const { former: before = [], ...place } = found;
+  const former = before.filter(({ path }) => !gone.includes(path));
+  if (former.length > 0) return writePlace(dir, { ...place, former });
+  return place.folder === null && place.next === undefined
+    ? disownWal(dir)
+    : writePlace(dir, place);
 }
 
 /** @param to the folder of the manifest and a name for people; null for the data directory */
@@ -40,7 +73,7 @@ export async function moveWal(
   account: Account,
   to: { root: string; name: string } | null,
 ): Promise<void> {
-  const place = (await readPlace(dir)) ?? { format: 1, folder: null, counter: 0 };
+  const place = (await readPlace(dir)) ?? NOT_MOVED;
   const next: WalFolder | null = to && {
     path: join(to.root, `${to.name}-${randomBytes(6).toString('hex')}`),
     mount: await mountOf(to.root),
