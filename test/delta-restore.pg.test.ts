@@ -403,11 +403,10 @@ groups:
       await mustRun('mount', ['-o', `remount,size=${size}`, disk]);
       await lock.release();
       const { stderr } = await running.ended;
-      expect(stderr).toMatch(/no room|no space|is full/i);
-      expect(stderr).toContain('the agent keeps trying');
+      expect(stderr).toMatch(/is full\nhint: free some space there, and the restore goes on/);
+      expect(stderr.match(/overwrite the data of n1/g)!.length).toBeLessThan(6);
       await mustRun('mount', ['-o', 'remount,size=2g', disk]);
       await expectWhole(before);
-      console.log(stderr);
     });
   },
 );

@@ -91,7 +91,6 @@ async function withLeastRoom(scene: Scene, ...args: string[]): Promise<void> {
     const isOfWal = /WAL disk|\/wal-disk/.test(error!.message);
     free[isOfWal ? 1 : 0]! += attempt === 0 && random(3) === 0 ? random(missing) : missing + SLACK;
   }
-  console.log(`${args.slice(0, 3).join(' ')}\n${story.join('\n')}`);
 }
 
 const rows = (count: number): string =>

@@ -64,6 +64,8 @@ export abstract class MemberLoop<F, S extends { do: string }> {
   protected readonly disk = new DiskWatch(
     () => this.member,
     (isFull) => {
+      // Each attempt of a delta restore frees what the last one has written, which is no new room.
+      if (this.member.orders.goal.kind === 'restore') return this.tell();
       // Failures for lack of space must neither delay the next attempt nor count against the data.
       if (!isFull) [this.failures, this.error] = [0, null];
       this.woken();

@@ -16,7 +16,7 @@ import { formatBytes } from '../../common/units.ts';
 import { fence } from '../../engine/fence.ts';
 import type { BackupSource, PreparedData } from '../../model/restore.ts';
 import { postgresAccount } from '../../system/account.ts';
-import { hasCode, PgorbitError } from '../../system/errors.ts';
+import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
 import { formatLsn } from '../../system/lsn.ts';
 import { lockFolder } from '../../system/process-lock.ts';
 import { until } from '../../system/wait.ts';
@@ -33,7 +33,7 @@ import {
   restoreShowing,
   unusedTimeline,
 } from './prepare.ts';
-import { type Need, requireRoom, shortageOf } from '../../model/space.ts';
+import { makeRoom, type Need, requireRoom, shortageOf } from '../../model/space.ts';
 import { needsOf } from './room.ts';
 
 interface Verify {
@@ -175,6 +175,10 @@ async function overwrite(control: Control, job: DeltaJob, work: Overwrite): Prom
       verdict,
       target,
       delta: true,
+    }).catch((cause: unknown) => {
+      if (toReport(cause).code !== 'volume-full') throw cause;
+      const hint = makeRoom('free some space there, and the restore goes on', job);
+      throw new PgorbitError('volume-full', `the disk of ${job.dir} is full`, { hint, cause });
     });
     return { timeline, backup: info.label };
   });
