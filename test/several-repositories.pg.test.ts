@@ -1,5 +1,5 @@
 /** What the tour of two repositories leaves out: gaps, changes of the list, upgrades and take-overs. */
-import { rename, writeFile } from 'node:fs/promises';
+import { rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { readOwner } from '../src/backup/owner.ts';
@@ -224,6 +224,22 @@ test('`promote --take-over` locks the lost cluster out of those that it reaches,
     expect(await ownerOf(place, 'test')).toMatchObject({ successor: 'saved' });
   expect(await ownerOf(`${a}.away`, 'test')).not.toHaveProperty('successor');
   expect(status.groups[0]!.repositories!.map(({ archive }) => archive.to)).toEqual([a, b, c]);
+
+  // The repository that was away lacks the lock-out, but the manifest names the others.
+  await cluster.must('down', '--cluster', 'saved');
+  await rm(a, { recursive: true, force: true });
+  await putBack(a);
+  const file = join(cluster.folder, 'kept.yaml');
+  await writeFile(file, manifestOf([a, b, c]));
+  [other, cluster] = [cluster, await TestCluster.open({ env: { PGORBIT_CLUSTER: 'test' } })];
+  const restore = ['restore', '--manifest', file, '--take-over', '--yes'];
+  const stderr = expect.stringContaining('cluster test was replaced by saved at');
+  expect(await cluster.cli(...restore, '--repo', a)).toMatchObject({ code: 3, stderr });
+  const refused = await cluster.cli(...restore);
+  expect(refused).toMatchObject({ code: 3, stderr });
+  const end = /`--at (\S+)` is its end/.exec(refused.stderr)![1]!;
+  expect(await cluster.cli(...restore, '--at', end)).toMatchObject({ code: 0, stderr });
+  await loseAll(cluster);
 }, 400_000);
 
 const canUpgrade = OLD_BIN !== '' && NEW_BIN !== '';

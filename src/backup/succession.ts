@@ -76,10 +76,13 @@ export async function relativesOf(system: SystemFolder): Promise<SystemFolder[]>
 export const lastSuccession = async (system: SystemFolder): Promise<number> =>
   (await readSuccessions(system)).at(-1)?.at ?? 0;
 
+/** The identifier of the system that the group has had last. */
+export const lastIdentifier = async (system: SystemFolder): Promise<string> =>
+  systemAt(await readSuccessions(system), Infinity) ?? identifierOf(system);
+
 /** Whether another system has taken the place of this one. */
 export const isFormer = async (system: SystemFolder): Promise<boolean> =>
-  (systemAt(await readSuccessions(system), Infinity) ?? identifierOf(system)) !==
-  identifierOf(system);
+  (await lastIdentifier(system)) !== identifierOf(system);
 
 /**
  * Like chooseSystem(), but the systems of one group count as one. Of those, it chooses the one with

@@ -13,7 +13,7 @@ import { archiveAt, archivedTo } from '../../jobs/repository.ts';
 import { primaryIn, restoreInto } from './restore.ts';
 import { makeWay } from './restoring.ts';
 import type { StoredBackup, StoredOptions } from '../../jobs/stored.ts';
-import { choiceOf } from '../../model/repositories.ts';
+import { asNamed, choiceOf, repositoriesOf } from '../../model/repositories.ts';
 import { findTwins } from './twins.ts';
 
 export interface ManifestRestore extends Wanted {
@@ -112,8 +112,8 @@ async function chooseFor(
   const { name, sharding } = group;
   const choice = (options.repo ?? control.env['PGORBIT_BACKUPS']) ? {} : choiceOf(group);
   const repo = options.repo ?? (control.env['PGORBIT_BACKUPS'] || archivedTo(spec, name).where);
-  const keyFile =
-    options.keyFile ?? archiveAt(spec, repo, control.cwd, name)?.packing?.keyFile ?? undefined;
+  const named = archiveAt(spec, repo, control.cwd, name);
+  const keyFile = options.keyFile ?? named?.packing?.keyFile ?? undefined;
   const chosen = await chooseRestore(
     { ...control, wantedCluster: control.wantedCluster ?? spec.cluster },
     {
@@ -122,6 +122,11 @@ async function chooseFor(
       ...(sharding === undefined && { group: name }),
     },
     wanted,
+    choice.among
+      ? []
+      : repositoriesOf(group)
+          .map(asNamed)
+          .filter(({ to }) => to !== named?.to),
   );
   const [has, needs] = [
     chosen.parts.map(({ info }) => info.group),

@@ -9,6 +9,7 @@ import { type Aim, type Extent, rankRepositories } from '../../backup/restore/ra
 import { checkReachable } from '../../backup/restore/reachable.ts';
 import { checkRestorable } from '../../backup/restore/restore.ts';
 import { parseTarget, type Target } from '../../backup/restore/target.ts';
+import type { Store } from '../../backup/store.ts';
 import { chooseInSuccession, lastSuccession, relativesOf } from '../../backup/succession.ts';
 import { chainOf } from '../../backup/verify.ts';
 import type { Control } from '../../common/control.ts';
@@ -17,9 +18,10 @@ import { parseLsn } from '../../system/lsn.ts';
 import { placeOfBackups } from '../repository.ts';
 import { readEach } from '../several.ts';
 import { openPlace, type Selected, type StoredBackup, type StoredOptions } from '../stored.ts';
+import { Replaced } from './replaced.ts';
 
-/** `isChoice` is true if the group has other repositories. */
-type Attempt<T> = (selected: Selected, isChoice: boolean) => Promise<T>;
+/** `among` has all that can be read if there is a choice of repositories, and is otherwise null. */
+type Attempt<T> = (selected: Selected, among: Store[] | null) => Promise<T>;
 
 interface Search extends Aim {
   /** The folder that is meant, if the caller knows it. */
@@ -53,7 +55,7 @@ export async function inFirstRepository<T>(
   const place = options.among
     ? { where: '', cluster: wantedCluster, among: options.among }
     : await placeOfBackups(control, options.repo, options.group, true);
-  if (place.among === undefined) return attempt(await openPlace(control, options, place), false);
+  if (place.among === undefined) return attempt(await openPlace(control, options, place), null);
 
   progress.step('compare the repositories');
   const whose = { cluster: place.cluster, group: options.group };
@@ -71,7 +73,10 @@ export async function inFirstRepository<T>(
   const refused = new Map<string, unknown>();
   for (const { where, selected } of usable) {
     try {
-      const result = await attempt(selected, true);
+      const result = await attempt(
+        selected,
+        read.map((one) => one.selected.store),
+      );
       for (const [other, error] of refused)
         progress.note(`${other} can't be used: ${toReport(error).message}`);
       const [first] = read;
@@ -83,6 +88,7 @@ export async function inFirstRepository<T>(
       return result;
     } catch (error) {
       signal.throwIfAborted();
+      if (error instanceof Replaced) throw error;
       refused.set(where, error);
     }
   }

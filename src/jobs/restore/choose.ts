@@ -25,6 +25,9 @@ import { type Selected, type StoredBackup, type StoredOptions, openSelected } fr
 import { shardedRefusal } from '../../decide/cluster/undo.ts';
 import type { Mistake } from '../../model/mistake.ts';
 import { aimOf, inFirstRepository, requireReach } from './choose-repository.ts';
+import { refuseReplaced } from './replaced.ts';
+import { readEach } from '../several.ts';
+import type { NamedRepository } from '../../model/restore.ts';
 
 /** What a person has typed. */
 export interface Wanted {
@@ -45,18 +48,28 @@ export interface Chosen {
   mistake?: Mistake;
 }
 
-/** Throws `usage`, `no-such-backup`, `backup-damaged`, `target-unreachable`, `unsafe`. */
+/**
+ * Throws `usage`, `no-such-backup`, `backup-damaged`, `target-unreachable`, `unsafe`.
+ * @param others repositories that are not chosen from, but may know that the cluster was replaced
+ */
 export async function chooseRestore(
   control: Control,
   options: StoredOptions,
   wanted: Wanted,
+  others: readonly NamedRepository[] = [],
 ): Promise<Chosen> {
   const { backup, to = 'latest', timeline, before } = wanted;
   const plain = mayBeName(to) ? null : parseTarget(to, timeline);
   const aim = aimOf(backup, before ?? to, timeline);
-  return inFirstRepository(control, options, aim, async (selected, isChoice) => {
+  return inFirstRepository(control, options, aim, async (selected, among) => {
     const chosen = await chooseThere(control, selected, wanted, plain);
-    if (isChoice) await requireReach(control, chosen.parts[0]!, chosen.target);
+    const part = chosen.parts[0]!;
+    // The newest backup of a sharded cluster stands for its present.
+    const meant =
+      chosen.parts.length > 1 && backup === 'latest' ? (plain ?? chosen.target) : chosen.target;
+    const { read } = await readEach(control, others, options, async (store) => store, true);
+    await refuseReplaced(control, [...(among ?? [selected.store]), ...read], part, meant);
+    if (among !== null) await requireReach(control, part, chosen.target);
     return chosen;
   });
 }
