@@ -108,7 +108,11 @@ describe('a quorum group with a schedule', () => {
     });
   });
 
-  test('takes a backup when the archive has a gap', async () => {
+  test.each([
+    // Here a job of the primary's agent finds it.
+    [['restore', '--in-place', '--yes'], 3],
+    [['backup', 'ls'], 0],
+  ])('takes a backup when %j has found a gap', async (command, code) => {
     await up(`full: ${RARELY}`);
     for (let i = 0; i < 3; i += 1)
       await askMember(cluster, "select pg_create_restore_point('p'), pg_switch_wal()");
@@ -123,9 +127,17 @@ describe('a quorum group with a schedule', () => {
     );
     expect(existsSync(inSystem(`wal/${name}`))).toBe(true);
     const taken = another(cluster);
-    rmSync(inSystem(`wal/${name}`));
-    // The archive is read again when its state or the retention changes, and each hour.
-    await up(`full: ${RARELY}, keep: { days: 1 }`);
+    // The lock keeps the backup back, which would close the gap before the status is seen.
+    await until(cluster, ({ running }) => running === null);
+    const held = await leaseFile(inSystem('schedule.lock'), 'a job of another host');
+    try {
+      rmSync(inSystem(`wal/${name}`));
+      expect(await cluster.cli(...command)).toMatchObject({ code });
+      if (code === 0) expect(await cluster.group()).toMatchObject({ restorable: false });
+      else await until(cluster, (_, { restorable }) => restorable === false);
+    } finally {
+      await held.release();
+    }
     const { backups } = await taken;
     expect(backups.restorableFrom).toBe(backups.last!.stoppedAt);
   });

@@ -40,6 +40,7 @@ import type { Ending, AgentOptions } from './process/options.ts';
 import { replaceOutdated } from './host/outdated.ts';
 import { SiteGate } from './site/gate.ts';
 import { SiteKeeper } from './site/keeper.ts';
+import { relayGaps } from './host/gaps.ts';
 import { reportsOf, servicesOf, type Services } from './host/services.ts';
 import { oldestMajor } from './host/engines.ts';
 import { ServerCertificate, wantsCertificate } from './host/server-certificate.ts';
@@ -456,6 +457,7 @@ export class Agent {
     this.#life.every(COUNTS_EVERY_MS, 'counting events', async () => this.events.flush('due'));
     this.#life.every(UPKEEP_EVERY_MS, 'looking after the members', () => this.members.runUpkeep());
     watchHosts(this, this.#life);
+    relayGaps(this, this.#life);
     this.notifier.start(this.#life, this.chores);
     this.#callbacks.start(this.#life, () => this.#caughtUp);
     lookAfterShards(this.#life, this.#shardsBell, this.tell, () => ({

@@ -1,6 +1,8 @@
 /** Finds out which backups of a database system count, and how far back they reach. */
 import type { BackupInfo } from '../contract/backups.ts';
 import { parseLsn } from '../system/lsn.ts';
+import { readComplete } from './archive/complete.ts';
+import { lostEnd } from './archive/end.ts';
 import {
   incompleteAmong,
   isWhole,
@@ -40,6 +42,7 @@ async function leadingToPresent(system: SystemFolder, infos: BackupInfo[]): Prom
   const present = histories.toSorted((a, b) => b.timeline - a.timeline)[0];
   const past = infos.filter((info) => present === undefined || contains(present, info));
   const horizon = await readHorizon(system);
+  const complete = await readComplete(system).catch(() => null);
   // Each chain lists the archive, so backups are skipped where the answer is certain.
   let from = 0n;
   for (const [i, info] of past.entries()) {
@@ -48,7 +51,8 @@ async function leadingToPresent(system: SystemFolder, infos: BackupInfo[]): Prom
       continue;
     const chain = await chainOf(system, info).catch(ifDamaged(null));
     if (chain === null || chain.pruned) continue;
-    if (chain.missing.length === 0) return past.slice(i);
+    if (chain.missing.length === 0 && (await lostEnd(system, chain, complete)) === null)
+      return past.slice(i);
     from = chain.end;
   }
   return [];

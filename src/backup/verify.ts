@@ -9,6 +9,7 @@ import { lostEnd, withExactEnd } from './archive/end.ts';
 import { PARTIAL } from './archive/writer.ts';
 import { type Chain, walChain } from './chain.ts';
 import { FolderStore } from './folder-store.ts';
+import { noteGap } from './gaps.ts';
 import { HEADERS } from './incremental/header.ts';
 import { readHorizon } from './holdings.ts';
 import { type Generation, checkLineage, generationIn, lineageOf } from './incremental/lineage.ts';
@@ -108,7 +109,10 @@ export async function outlineStored(
   if (whole === null) return { info, lineage, chain: null, problems };
   const chain = await withExactEnd(system, info, whole);
   const lost = await lostEnd(system, whole, complete);
-  if (lost !== null) problems.push({ path: system.path('wal'), kind: 'wal', message: lost });
+  if (lost !== null) {
+    noteGap(info);
+    problems.push({ path: system.path('wal'), kind: 'wal', message: lost });
+  }
   for (const name of chain.missing) {
     const path = system.path('wal', name);
     const message = `${path} is missing: WAL that was archived later can't be replayed without it`;
@@ -159,7 +163,7 @@ export async function chainOf(
     if (timeline !== null && text !== null) histories.set(timeline, text.toString('utf8'));
   }
   const own = info.wal.map(({ name }) => name);
-  return walChain({
+  const chain = walChain({
     backup: info,
     own,
     archived,
@@ -167,6 +171,8 @@ export async function chainOf(
     moment,
     horizon: await readHorizon(system),
   });
+  if (chain.missing.length > 0) noteGap(info);
+  return chain;
 }
 
 /**

@@ -4,6 +4,7 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { CommanderError } from 'commander';
+import { onFirstGap } from '../backup/gaps.ts';
 import { readFileSync } from '../system/paths/fs.ts';
 import { PgorbitError, toReport, hasCode } from '../system/errors.ts';
 import { Command } from './command.ts';
@@ -45,6 +46,11 @@ export async function runCommandLine(
   const watchdog = new Watchdog(surroundings.signal);
   const begin = (options: CommonOptions): Context =>
     (context = new Context(surroundings, options, watchdog));
+  const reports: Promise<void>[] = [];
+  const stopReports = onFirstGap((gap) => {
+    const loading = import('../control/backup/gaps.ts');
+    reports.push(loading.then(({ reportGap }) => reportGap(context!, gap)));
+  });
   try {
     refuseUndecodable(argv);
     await watchdog.watch(
@@ -55,6 +61,9 @@ export async function runCommandLine(
     return surroundings.signal.aborted ? INTERRUPTED : 0;
   } catch (error) {
     return report(error, argv, surroundings, context);
+  } finally {
+    stopReports();
+    await Promise.all(reports);
   }
 }
 

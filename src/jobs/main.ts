@@ -1,4 +1,5 @@
 /** The program in which an agent works with a backup repository. start.ts starts it. */
+import { onFirstGap } from '../backup/gaps.ts';
 import type { Control } from '../common/control.ts';
 import { inheritBook } from '../system/addresses.ts';
 import { serveJob, tellParent } from '../system/job.ts';
@@ -15,8 +16,13 @@ import type { UndoJob } from './undo/tasks.ts';
 const DETAIL_MS = 500;
 
 async function schedule(control: Control, orders: ScheduleOrders): Promise<void> {
-  process.on('message', (newer: ScheduleOrders) => (orders = newer));
-  await new Scheduler(control, () => orders, tellParent).run();
+  const scheduler = new Scheduler(control, () => orders, tellParent);
+  process.on('message', (newer: ScheduleOrders) => {
+    const isAsked = newer.looks !== orders.looks;
+    orders = newer;
+    if (isAsked) scheduler.lookAgain();
+  });
+  await scheduler.run();
 }
 
 const JOBS = {
@@ -66,4 +72,8 @@ function controlFor({ home, cluster }: Order['input'], signal: AbortSignal): Con
 }
 
 inheritBook();
-serveJob(({ kind, input }: Order, signal) => JOBS[kind](controlFor(input, signal), input as never));
+serveJob(({ kind, input }: Order, signal) => {
+  // The scheduler is the one that would be told. It reads the archive anew after a test restore.
+  if (kind !== 'schedule') onFirstGap((gap) => tellParent({ gap }));
+  return JOBS[kind](controlFor(input, signal), input as never);
+});

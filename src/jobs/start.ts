@@ -1,4 +1,5 @@
 /** Starts the jobs of main.ts, with the privileges of the agent. It imports only their types. */
+import { type Gap, noteGap } from '../backup/gaps.ts';
 import type { LockOut } from '../model/lock-out.ts';
 import { runJob, type Job } from '../system/job.ts';
 import type { ScheduleNews } from './backup/messages.ts';
@@ -38,7 +39,7 @@ export const startJob = <Kind extends keyof Jobs>(
     signal,
     // It only reads, and must not delay the agent's exit.
     ...(kind === 'lockOuts' && { graceMs: 0 }),
-    onNews,
+    onNews: (news: object) => ('gap' in news ? noteGap(news.gap as Gap) : onNews(news as never)),
   });
 
 export const prepareRestore = (

@@ -54,3 +54,16 @@ export const asNamed = ({ archive: { to, packing } }: RepositorySpec): NamedRepo
 /** For StoredOptions: the repositories to choose among, if the group has several. */
 export const choiceOf = (group: GroupSpec): { among?: NamedRepository[] } =>
   hasSeveral(group) ? { among: repositoriesOf(group).map(asNamed) } : {};
+
+interface Archiving {
+  archive: { host: string | null } | null;
+}
+
+/** The hosts that archive a group, according to the status. */
+export function archivingHosts(
+  groups: readonly (Archiving & { name: string; repositories?: Archiving[] })[],
+  name: string,
+): string[] {
+  const group = groups.find((one) => one.name === name);
+  return [...new Set((group?.repositories ?? [group]).flatMap((one) => one?.archive?.host ?? []))];
+}

@@ -129,6 +129,7 @@ export class BackupRunner {
   >();
   #announced: Announcement | null = null;
   #wasOverdue = false;
+  #looks = 0;
   /** Set if the process serves a repository that is no longer the wanted one. */
   #isSuperseded = false;
 
@@ -164,6 +165,17 @@ export class BackupRunner {
     // The change may be the cure.
     for (const failure of this.#failures.values()) failure.retryAt = 0;
     this.#bell.ring();
+  }
+
+  /**
+   * Has the archive read at once. Returns the function that tells whether that is done, or null if
+   * this host does not watch the repository.
+   */
+  lookAgain(): (() => boolean) | null {
+    if (this.#wanted === null) return null;
+    const looks = ++this.#looks;
+    this.#bell.ring();
+    return () => (this.#known?.looks ?? 0) >= looks;
   }
 
   /** The process is a child of this agent, and so of the same build. */
@@ -221,7 +233,7 @@ export class BackupRunner {
     );
     if (now - this.#seen.at > STALE_MS) held.push('backup', 'test', 'prune');
     else if (isDown || isEarly) held.push('backup');
-    const parts = [status, wanted.document, wanted.secrets, held.join()];
+    const parts = [status, wanted.document, wanted.secrets, held.join(), this.#looks];
     if (this.#child !== null && parts.every((part, i) => part === this.#sent[i])) return;
     this.#sent = parts;
     const orders: ScheduleOrders = {
@@ -235,6 +247,7 @@ export class BackupRunner {
       held,
       failures: this.#failures.get('backup')?.count ?? 0,
       exposedSince: this.#known?.exposedSince ?? null,
+      looks: this.#looks,
     };
     if (this.#child === null) this.#launch(orders);
     else this.#child.send(orders);

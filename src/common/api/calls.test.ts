@@ -45,6 +45,7 @@ it('lets only administrators make all calls but these', () => {
     'POST /v1/images/look': 'host own-host',
     'POST /v1/announce': 'host own-host',
     'POST /v1/certificate': 'host own-host administrator',
+    'POST /v1/backups/look': 'host own-host administrator',
     'POST /v1/operation/announce': 'host own-host administrator',
     'GET /v1/here': 'own-host administrator',
     'GET /v1/events': 'own-host administrator',

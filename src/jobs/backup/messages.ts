@@ -48,11 +48,13 @@ export interface ScheduleOrders extends KnownCluster {
   failures: number;
   /** What the previous process has last said about this. */
   exposedSince: number | null;
+  /** Grows whenever the archive is to be read again. A survey says which number it has followed. */
+  looks: number;
 }
 
 export type ScheduleNews =
   /** `exposedSince`: since when no backup leads to the present. */
-  | { survey: BackupSurvey; due: DueBackup | null; exposedSince: number | null }
+  | { survey: BackupSurvey; due: DueBackup | null; exposedSince: number | null; looks: number }
   | { running: BackupStatus['running'] }
   | { ended: BackupTask; error: ErrorReport | null }
   /** Another process holds a lock. That is no failure. */

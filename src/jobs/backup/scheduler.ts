@@ -22,7 +22,7 @@ import type { BackupStatus, BackupTask } from '../../model/backups.ts';
 import type { GroupSpec } from '../../model/spec.ts';
 import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
 import type { EventDraft } from '../../system/event.ts';
-import { sleep } from '../../system/lifecycle.ts';
+import { Bell } from '../../system/lifecycle.ts';
 import type { Control } from '../../common/control.ts';
 import { formatBytes, formatMs } from '../../common/units.ts';
 import { repositoryOf } from '../repository.ts';
@@ -37,14 +37,27 @@ const REVIEW_MS = 3_600_000;
 
 const iso = (time: number): string => new Date(time).toISOString();
 
+interface Next {
+  job: Job | null;
+  due: DueBackup | null;
+}
+
 export class Scheduler {
   readonly #control: Control;
   readonly #orders: () => ScheduleOrders;
   readonly #tell: (news: ScheduleNews) => void;
+  readonly #bell = new Bell();
+  #system: SystemFolder | null = null;
   #task: BackupTask = 'look';
   #running: BackupStatus['running'] = null;
   /** What the repository had when `key` described it. */
-  #known: { key: string; until: number; coverage: Coverage; former: SystemFolder[] } | null = null;
+  #known: {
+    key: string;
+    looks: number;
+    until: number;
+    coverage: Coverage;
+    former: SystemFolder[];
+  } | null = null;
   #pruneAt = 0;
   #exposedSince: number | null;
 
@@ -86,17 +99,25 @@ export class Scheduler {
       const { repo, ...options } = this.#repository;
       const store = await repositoryOf(control, repo, options);
       const system = SystemFolder.of(store, document.spec.cluster, group, systemIdentifier);
+      this.#system = system;
       const pause = store.local('.') === null ? LOOK_MS.bucket : LOOK_MS.folder;
       while (!control.signal.aborted) {
         const { job, due } = await this.#look(system, await this.#barred(system));
         if (job !== null && (await this.#attempt(system, job))) return;
         const untilDue = (due?.at ?? Infinity) - Date.now();
         if (job !== 'prune' || this.#pruneAt < Date.now())
-          await sleep(untilDue > 0 ? Math.min(pause, untilDue) : pause, control.signal);
+          await this.#bell.wait(untilDue > 0 ? Math.min(pause, untilDue) : pause, control.signal);
       }
     } catch (error) {
       if (!control.signal.aborted) this.#tell({ ended: this.#task, error: toReport(error) });
     }
+  }
+
+  /** Reads the archive at once, also beside a job, which may take hours. */
+  lookAgain(): void {
+    this.#bell.ring();
+    // An error shows again in the look after the job.
+    if (this.#running !== null) this.#survey(this.#system!, []).catch(() => undefined);
   }
 
   /**
@@ -113,12 +134,14 @@ export class Scheduler {
     return isAdmitted ? [] : ['backup', 'test', 'prune'];
   }
 
-  /** Tells the agent what the repository has, and returns what is to be done now. */
-  async #look(
-    system: SystemFolder,
-    except: Job[] = [],
-  ): Promise<{ job: Job | null; due: DueBackup | null }> {
+  #look(system: SystemFolder, except: Job[] = []): Promise<Next> {
     this.#task = 'look';
+    return this.#survey(system, except);
+  }
+
+  /** Tells the agent what the repository has, and returns what is to be done now. */
+  async #survey(system: SystemFolder, except: Job[]): Promise<Next> {
+    const { looks } = this.#orders();
     const { name, backup: settings, sharding } = this.#group;
     const { archive } = this.#orders().status.groups.find((one) => one.name === name) ?? {};
     const key = JSON.stringify([
@@ -126,11 +149,11 @@ export class Scheduler {
       [archive?.state, archive?.timeline, archive?.gap, settings.keep, settings.timezone],
     ]);
     if (this.#known?.key !== key) this.#pruneAt = 0;
-    if (this.#known?.key !== key || Date.now() > this.#known.until) {
+    if (this.#known?.key !== key || this.#known.looks !== looks || Date.now() > this.#known.until) {
       const coverage = await readCoverage(system, sharding !== undefined);
       const mayMend = coverage.isUnsettled || coverage.current.length === 0;
       const until = Date.now() + (mayMend ? LOOK_MS.bucket : REVIEW_MS);
-      this.#known = { key, until, coverage, former: await relativesOf(system) };
+      this.#known = { key, looks, until, coverage, former: await relativesOf(system) };
     }
     const { usable, current } = this.#known.coverage;
     const test = await lastTest(system).catch(ifDamaged(null));
@@ -160,7 +183,7 @@ export class Scheduler {
       },
       nextTest: testAt === null ? null : iso(testAt),
     };
-    this.#tell({ survey, due, exposedSince: this.#exposedSince });
+    this.#tell({ survey, due, exposedSince: this.#exposedSince, looks });
     // Pruning comes first, because it may make the room that a backup needs.
     const prune = settings.keep === null || now < this.#pruneAt ? null : 0;
     const dueAt = { backup: due?.at ?? null, test: testAt, prune };

@@ -1,5 +1,6 @@
 /** Answers the calls of common/api/calls/backups.ts. */
 import { readWindowOf, runBackupCall } from '../backups.ts';
+import { lookAgain } from '../../host/gaps.ts';
 import type { Handlers } from '../handler.ts';
 import { begunBy } from '../../rpc/server.ts';
 
@@ -15,4 +16,9 @@ export const BACKUPS_HANDLERS = {
     runBackupCall(agent, 'GET /v1/backups', request, context),
 
   'GET /v1/backups/window': (agent, { group }, context) => readWindowOf(agent, group, context),
+
+  'POST /v1/backups/look': async (agent, request, context) => {
+    await lookAgain(agent, request, context);
+    return {};
+  },
 } satisfies Partial<Handlers>;

@@ -2,7 +2,8 @@
 import * as z from 'zod';
 import { CLUSTER } from '../../../contract/documents.ts';
 import { RECOVERY_WINDOW } from '../../../contract/recovery.ts';
-import { call, name, onlyGroup, stored } from '../define.ts';
+import { ADMINISTRATOR, HOSTS } from '../../rpc/rights.ts';
+import { call, name, nothing, onlyGroup, stored } from '../define.ts';
 
 const repository = z
   .string()
@@ -56,4 +57,13 @@ export const window = call({
     document: stored(CLUSTER),
     hasOtherSite: z.boolean(),
   }),
+});
+
+export const look = call({
+  name: 'POST /v1/backups/look',
+  summary:
+    "Has the asked agent's host check at once whether the archives that it writes have a gap",
+  callers: [...HOSTS, ...ADMINISTRATOR],
+  request: z.object({ group: name, systemIdentifier: z.string() }),
+  answer: nothing,
 });

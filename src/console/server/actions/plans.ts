@@ -1,4 +1,6 @@
 /** What each action would do now. The checks are those of the agents and of the commands. */
+import { onFirstGap } from '../../../backup/gaps.ts';
+import { reportGap } from '../../../control/backup/gaps.ts';
 import { chooseRestore } from '../../../jobs/restore/choose.ts';
 import { archivedTo } from '../../../jobs/repository.ts';
 import { listStored } from '../../../jobs/stored.ts';
@@ -159,6 +161,7 @@ async function branchSource(
     { group, from, at },
     { signal: control.signal },
   );
+  const stopReports = onFirstGap((gap) => void reportGap(control, gap));
   try {
     if (restores) {
       const { parts } = await chooseRestore(
@@ -170,6 +173,8 @@ async function branchSource(
     }
   } catch (error) {
     if (member === null || !hasCode(error, 'no-such-backup')) throw error;
+  } finally {
+    stopReports();
   }
   return { copy: { how: clones ? 'clone' : 'copy', source: member! } };
 }

@@ -1,0 +1,55 @@
+/** Has an archive read again when a command or a job has found a gap in it (backup/gaps.ts). */
+import { type Gap, onGap } from '../../backup/gaps.ts';
+import { ADMIN } from '../../common/identity/ca.ts';
+import { archiverId, archiversOf, archivingHosts } from '../../model/repositories.ts';
+import type { Lifecycle } from '../../system/lifecycle.ts';
+import { until } from '../../system/wait.ts';
+import type { Needs } from '../needs.ts';
+import type { CallContext } from '../rpc/server.ts';
+import type { Services } from './services.ts';
+
+/** A large archive takes longer to read, but no caller should wait for that. */
+const WAIT_MS = 5_000;
+const POLL_MS = 100;
+
+/** Reads the group's repositories that this host archives to, and waits until the status agrees. */
+export async function lookAgain(
+  agent: Needs<'view' | 'call'> & { services: Pick<Services, 'backups'> },
+  { group, systemIdentifier }: Omit<Gap, 'cluster'>,
+  context: CallContext,
+): Promise<void> {
+  const record = agent.view.groups.get(group)?.record;
+  if (record?.systemIdentifier !== systemIdentifier) return;
+  await Promise.all(
+    archiversOf(record).map(async ({ to }, index) => {
+      const runner = agent.services.backups.runner(archiverId(group, index));
+      const hasLooked = runner?.lookAgain();
+      const isShown = async (): Promise<boolean> => {
+        const { groups } = await agent.call('GET /v1/status', {}, context);
+        const whole = groups.find(({ name }) => name === group);
+        const own = whole?.repositories?.find(({ archive }) => archive.to === to) ?? whole;
+        return own?.backups?.restorableFrom === runner?.report()?.restorableFrom;
+      };
+      if (hasLooked) await until(async () => hasLooked() && isShown(), WAIT_MS, POLL_MS);
+    }),
+  );
+}
+
+/** Passes on what the jobs of this agent find. An agent of an earlier release refuses the call. */
+export function relayGaps(
+  agent: Needs<'config' | 'call' | 'clientOf' | 'lastStatus'>,
+  { signal }: Lifecycle,
+): void {
+  const name = 'POST /v1/backups/look';
+  const stop = onGap(({ group, systemIdentifier }) => {
+    const gap = { group, systemIdentifier };
+    void Promise.allSettled(
+      archivingHosts(agent.lastStatus()?.groups ?? [], gap.group).map(async (host) =>
+        host === agent.config.host
+          ? agent.call(name, gap, { caller: ADMIN, via: null, certificate: null, signal })
+          : agent.clientOf(host).call(name, gap, { signal }),
+      ),
+    );
+  });
+  signal.addEventListener('abort', stop);
+}

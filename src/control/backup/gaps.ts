@@ -1,0 +1,27 @@
+/** Tells the archiving hosts of a cluster on this machine that their archive seems to have a gap. */
+import type { Gap } from '../../backup/gaps.ts';
+import { withCluster } from '../../common/client/cluster.ts';
+import type { Control } from '../../common/control.ts';
+import { archivingHosts } from '../../model/repositories.ts';
+
+const TIMEOUT_MS = 8_000;
+
+/**
+ * Resolves when the status shows what they have found. It never rejects: the cluster may be stopped,
+ * lost or of an earlier release, and its agents read the archive each hour in any case.
+ */
+export async function reportGap(control: Control, { cluster: name, ...gap }: Gap): Promise<void> {
+  const late = new AbortController();
+  const timer = setTimeout(() => late.abort(), TIMEOUT_MS);
+  const signal = AbortSignal.any([control.signal, late.signal]);
+  await withCluster({ ...control, signal, wantedCluster: name }, async (cluster) => {
+    const { agents, groups } = await cluster.status();
+    cluster.learn(agents);
+    await Promise.allSettled(
+      archivingHosts(groups, gap.group).map((host) =>
+        cluster.callHost(host, 'POST /v1/backups/look', gap, { signal }),
+      ),
+    );
+  }).catch(() => undefined);
+  clearTimeout(timer);
+}
