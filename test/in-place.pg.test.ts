@@ -70,7 +70,8 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i with a router', (v
     expect(rows).toEqual([{ synchronous_standby_names: 'ANY 1 ("n2@2", "n3@2")' }]);
     await note('x');
     expect((await cluster.cli('status')).stdout).toContain('.aside-before-restore-1 on h1');
-    const troubles = /archive-(error|gap)|unarchived|wal-lost|diverged|member-error/;
+    const troubles =
+      /archive-(error|gap)|unarchived|wal-lost|diverged|member-error|stalled|withheld/;
     expect((await cluster.events()).filter(({ kind }) => troubles.test(kind))).toEqual([]);
   });
 

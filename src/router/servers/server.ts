@@ -2,10 +2,11 @@
 import { PgorbitError } from '../../system/errors.ts';
 import type { Lsn } from '../../system/lsn.ts';
 import type { ClientConnection } from '../../wire/client.ts';
-import type { Backend } from './backend.ts';
-import type { BackendPool } from './backend-pool.ts';
-import type { Probe } from './probe.ts';
-import type { Login, ServerAddress, Target } from './servers.ts';
+import { LateLogins } from '../../wire/late-logins.ts';
+import { Backend } from './backend.ts';
+import { BackendPool } from './backend-pool.ts';
+import { Probe } from './probe.ts';
+import type { Login, ServerAddress, ServersOptions, Target } from './servers.ts';
 
 export interface Server {
   address: ServerAddress;
@@ -30,6 +31,36 @@ export interface Server {
   answers: boolean;
   /** How many transactions have ended. */
   transactions: number;
+}
+
+const FOR_ADMINS = 2;
+
+export function newServer(
+  given: ServerAddress,
+  isPrimary: boolean,
+  connections: number,
+  restores: number,
+  connect: ServersOptions['probe'],
+): Server {
+  const address = { lateLogins: new LateLogins(), ...given };
+  const forAdmins = new BackendPool(FOR_ADMINS);
+  const pool = new BackendPool(connections, forAdmins);
+  return {
+    address,
+    isPrimary,
+    pool,
+    forAdmins,
+    reserve: new BackendPool(Infinity),
+    probe: new Probe(
+      async (signal, database) => new Backend(await connect(address, signal, database)),
+    ),
+    senders: new Map(),
+    base: BigInt(restores) << 64n,
+    position: 0n,
+    lagMs: 0,
+    answers: true,
+    transactions: 0,
+  };
 }
 
 /**

@@ -9,11 +9,11 @@ import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import type { Lsn } from '../../system/lsn.ts';
 import { ClientError } from '../../wire/server.ts';
 import { UpstreamError, type ClientConnection } from '../../wire/client.ts';
-import { LateLogins } from '../../wire/late-logins.ts';
+import type { LateLogins } from '../../wire/late-logins.ts';
 import { Backend } from './backend.ts';
-import { BackendPool, TIMED_OUT, type Kind } from './backend-pool.ts';
+import { type BackendPool, TIMED_OUT, type Kind } from './backend-pool.ts';
 import type { FactsQuery, LoginFacts } from '../login/login-facts.ts';
-import { Probe } from './probe.ts';
+import type { Probe } from './probe.ts';
 import { isFull, isUnreachable, RETRY_FULL_MS } from './refusals.ts';
 import { catchUp, Lags, update } from './lags.ts';
 import { homeOf, preferZone } from './zone.ts';
@@ -22,6 +22,7 @@ import {
   connectTo,
   disconnect,
   keepsUp,
+  newServer,
   poolsOf,
   positionOf,
   SILENT_MS,
@@ -150,7 +151,6 @@ function tenureOf(member: string | null): Tenure {
 }
 
 const LOOK_MS = 500;
-const FOR_ADMINS = 2;
 const ROOM_MS = 1_000;
 /** The agent's check fails once a client has waited this long for a connection. */
 const CHECK_WAIT_MS = 3_000;
@@ -361,27 +361,10 @@ export class Servers {
   }
 
   #newServer(given: ServerAddress, isPrimary: boolean): Server {
-    const address = { lateLogins: new LateLogins(), ...given };
-    const forAdmins = new BackendPool(FOR_ADMINS);
-    const pool = new BackendPool(this.#connections, forAdmins);
-    pool.useLimits(this.#limits);
-    return {
-      address,
-      isPrimary,
-      pool,
-      forAdmins,
-      reserve: new BackendPool(Infinity),
-      probe: new Probe(
-        async (signal, database) =>
-          new Backend(await this.#options.probe(address, signal, database)),
-      ),
-      senders: new Map(),
-      base: BigInt(this.#restores) << 64n,
-      position: 0n,
-      lagMs: 0,
-      answers: true,
-      transactions: 0,
-    };
+    const { probe } = this.#options;
+    const server = newServer(given, isPrimary, this.#connections, this.#restores, probe);
+    server.pool.useLimits(this.#limits);
+    return server;
   }
 
   /**
