@@ -54,3 +54,11 @@ it("sorts a member's files by kind", async () => {
     aside: 32,
   });
 });
+
+it('a full disk for WAL names the command that deletes former data', () => {
+  const hintOf = (hasAside: boolean) =>
+    diskProblem('full', { freeBytes: 0, totalBytes: GB }, null, null, { isOfWal: true, hasAside })
+      .hint;
+  expect(hintOf(true)).toContain('pgorbit restore --discard');
+  expect(hintOf(false)).not.toContain('--discard');
+});

@@ -188,6 +188,12 @@ export const recloneNeeds = (
   freedBytes = 0,
 ): Need[] => [{ disk: data, dataBytes, freedBytes }, ...(freedBytes > 0 ? [] : movedWal(wal, 0))];
 
+/** The way out if the copies of other members keep a restore in place from fitting. */
+export const withoutFollowers = (followers: readonly MemberDisks[]): string | undefined =>
+  followers.length === 0
+    ? undefined
+    : 'the copy of another member does not count after `pgorbit stop MEMBER`';
+
 /** What a member's status says about its disks. */
 export type Reported = Pick<MemberStatus, 'name' | 'role' | 'state' | 'diskFreeBytes' | 'disk'>;
 

@@ -56,6 +56,14 @@ describe('the findings', () => {
     });
   });
 
+  it('ask for room on the disk for WAL, which the old data go on using', () => {
+    const walDisk = { place: '/wal', freeBytes: GB / 100, totalBytes: GB };
+    const room = { ...when().room, walDisk, hasAside: true };
+    expect(roomObstacles(survey(), when({ room }))).toMatchObject([
+      { text: expect.stringMatching(/on \/wal.*restore --discard/) },
+    ]);
+  });
+
   it('count logical replication as lost before 17', () => {
     expect(dataObstacles(logical, when())).toEqual([]);
     expect(notesOf(logical, when())).toMatchObject([

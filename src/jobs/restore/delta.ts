@@ -25,6 +25,7 @@ import { disownWal } from '../../volume/wal-disk/move.ts';
 import { repositoryOf } from '../repository.ts';
 import { readEach } from '../several.ts';
 import {
+  adviceFor,
   chooseSource,
   disksFor,
   type Made,
@@ -150,7 +151,7 @@ async function requireDeltaRoom(
   const onProgress = (done: number, total: number): void =>
     progress.detail(`${formatBytes(done)} of ${formatBytes(total)} compared`);
   const { bytes } = await compareData({ ...place, lineage: verdict.lineage, onProgress }, present);
-  requireRoom('restore', needs(bytes), job);
+  requireRoom('restore', needs(bytes), adviceFor(job));
 }
 
 async function overwrite(control: Control, job: DeltaJob, work: Overwrite): Promise<Made> {

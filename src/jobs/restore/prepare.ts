@@ -15,7 +15,7 @@ import { refuseBeforeFirstBackup, refuseOtherSystem } from '../../backup/success
 import { watchingRoom } from '../../backup/copy/room.ts';
 import { openDataDirectory } from '../../engine/data-directory.ts';
 import { keepingUnlogged } from '../../engine/unlogged.ts';
-import type { Disk, MemberDisks } from '../../model/space.ts';
+import { type Advice, type Disk, type MemberDisks, withoutFollowers } from '../../model/space.ts';
 import { diskAt } from '../../system/disk-space.ts';
 import type { BackupSource, PreparedData } from '../../model/restore.ts';
 import { postgresAccount } from '../../system/account.ts';
@@ -99,7 +99,7 @@ async function fromBackup(
     control,
     'restore',
     [{ system, info, target, ...disks, followers: job.followers }],
-    job,
+    adviceFor(job),
   );
   progress.step(`check backup ${info.label}`);
   const verdict = await checkRestorable(system, info, target, {
@@ -122,6 +122,11 @@ async function fromBackup(
   );
   return { timeline, backup: info.label, ...(source.among && { repository: store.where }) };
 }
+
+export const adviceFor = ({ hasAside, followers }: PreparationJob): Advice => ({
+  hasAside,
+  otherwise: withoutFollowers(followers),
+});
 
 export const disksFor = async ({
   dir,

@@ -31,6 +31,7 @@ import {
   movedWal,
   recloneNeeds,
   requireRoom,
+  withoutFollowers,
 } from '../../model/space.ts';
 import { walRootOf } from '../../model/storage.ts';
 
@@ -202,7 +203,7 @@ export abstract class Folders {
         ...movedWal(disks.walDisk, walBytes),
         ...this.followerDisks().flatMap((one) => recloneNeeds(one, tables)),
       ],
-      { hasAside: false },
+      { hasAside: false, otherwise: withoutFollowers(this.followerDisks()) },
     );
     await volume.cloneMember(kept, dir, options);
     if (kept === this.pathOf(`${REPLACED}${number}`)) return;
