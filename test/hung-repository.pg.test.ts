@@ -1,4 +1,4 @@
-import { open, rename } from 'node:fs/promises';
+import { open, readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { run } from '../src/system/programs.ts';
@@ -39,4 +39,35 @@ groups:
     await rename(`${mark}.kept`, mark);
     await writer.close();
   }
+});
+
+it('ends `backup archive` while a write blocks, after the timeout or at Ctrl-C', async () => {
+  const cluster = await TestCluster.open({ env: { PGORBIT_REPOSITORY_TIMEOUT: '5' } });
+  onTestFinished(() => cluster.destroy());
+  await cluster.up(`cluster: test
+engine: { version: 18 }
+hosts: { h1: { address: 127.0.0.1, port: ${cluster.firstPort} } }
+groups:
+  main: { storage: local, members: { n1: { role: primary, port: ${cluster.firstPort + 20} } } }
+`);
+  /** The process that writes is stopped, as by a file server that does not answer. */
+  const blocked = async (repository: string) => {
+    const command = cluster.start(['backup', 'archive', '--repo', repository]);
+    onTestFinished(async () => void (await command.stop()));
+    let said = '';
+    command.child.stderr!.on('data', (text) => (said += String(text)));
+    await expect.poll(() => said, { timeout: 60_000 }).toContain('archive timeline 1 from n1');
+    const { pid } = command.child;
+    const writer = Number(await readFile(`/proc/${pid}/task/${pid}/children`, 'utf8'));
+    expect(writer).toBeGreaterThan(1);
+    process.kill(writer, 'SIGSTOP');
+    return command;
+  };
+
+  const repository = join(cluster.folder, 'one');
+  expect(await (await blocked(repository)).ended).toMatchObject({
+    code: 4,
+    stderr: expect.stringContaining(`the repository ${repository} has not answered for 5 s`),
+  });
+  expect((await (await blocked(join(cluster.folder, 'two'))).stop('SIGINT')).code).toBe(130);
 });

@@ -60,19 +60,20 @@ export async function openNamed(
   return openRepository(folder, { make, key });
 }
 
+export const unanswered = (folder: string, ms: number): PgorbitError =>
+  new PgorbitError('timed-out', silence(folder, ms), {
+    hint: 'check its mount and its file server, and try again; a change that was under way may still take effect there',
+  });
+
 /** Gives all later calls in the folder a time limit, too. Throws `timed-out`. */
 async function requireAnswer(folder: string, ms: number, signal: AbortSignal): Promise<void> {
-  const error = (): Error =>
-    new PgorbitError('timed-out', silence(folder, ms), {
-      hint: 'check its mount and its file server, and try again; a change that was under way may still take effect there',
-    });
-  const watched = watchFolder(folder, { ms, error });
+  const watched = watchFolder(folder, { ms, error: () => unanswered(folder, ms) });
   // No cache answers statfs(2) in the place of a file server.
   await watched.probe('stat', ['-f', folder], signal);
   await watched.probe('dd', [`if=${join(folder, MARK)}`, 'iflag=nofollow', 'count=1'], signal);
 }
 
-function timeoutIn(env: NodeJS.ProcessEnv): number {
+export function timeoutIn(env: NodeJS.ProcessEnv): number {
   const text = env['PGORBIT_REPOSITORY_TIMEOUT'];
   if (!text) return TIMEOUT_MS;
   if (/^[1-9]\d{0,5}$/.test(text)) return Number(text) * 1000;

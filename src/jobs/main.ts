@@ -3,6 +3,7 @@ import { onFirstGap } from '../backup/gaps.ts';
 import type { Control } from '../common/control.ts';
 import { inheritBook } from '../system/addresses.ts';
 import { serveJob, tellParent } from '../system/job.ts';
+import type { ArchiveJob } from './backup/archive.ts';
 import { answerCall, windowOf } from './backup/calls.ts';
 import { readLockOuts } from './backup/lock-outs.ts';
 import type { ScheduleOrders } from './backup/messages.ts';
@@ -34,6 +35,8 @@ const JOBS = {
   delta: deltaRestore,
   branch: restoreBranch,
   // The scheduler runs all the time, and need not hold this code.
+  archive: async (control: Control, job: ArchiveJob) =>
+    (await import('./backup/archive.ts')).archiveJob(control, job),
   undo: async (control: Control, job: UndoJob) =>
     (await import('./undo/tasks.ts')).answerTask(control, job),
 };

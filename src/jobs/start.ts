@@ -15,6 +15,7 @@ interface Progress {
 interface News {
   schedule: ScheduleNews;
   lockOuts: LockOut;
+  archive: Partial<Progress>;
   undo: Progress | { warning: string };
 }
 
@@ -23,6 +24,7 @@ const NAMES: Partial<Record<keyof Jobs, string>> = {
   delta: 'the process of the restore',
   branch: 'the process of the restore',
   undo: 'the process of the undo',
+  archive: 'the archiving process',
 };
 
 export const startJob = <Kind extends keyof Jobs>(
@@ -39,6 +41,8 @@ export const startJob = <Kind extends keyof Jobs>(
     signal,
     // It only reads, and must not delay the agent's exit.
     ...(kind === 'lockOuts' && { graceMs: 0 }),
+    // An interrupted command exits after three seconds.
+    ...(kind === 'archive' && { graceMs: 2_500 }),
     onNews: (news: object) => ('gap' in news ? noteGap(news.gap as Gap) : onNews(news as never)),
   });
 

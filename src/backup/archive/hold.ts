@@ -16,10 +16,8 @@ import { decodeText } from '../../contract/format.ts';
 export class Superseded extends PgorbitError {}
 
 export interface Held extends StoreLock {
-  /** It blocks, because it is called before each write. */
-  check(): void;
   /**
-   * Must be called before WAL is reported as archived. Throws Superseded if an archiver with a
+   * Must be called before WAL is reported as archived, and blocks. Throws Superseded if an archiver with a
    * higher epoch is running, PgorbitError `locked` if the lock was lost otherwise, and the errors
    * of the store.
    */

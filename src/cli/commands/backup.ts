@@ -1,5 +1,6 @@
 import type { Command, Define } from '../command.ts';
-import { archiveOf, forgetArchive } from '../../control/backup/archive.ts';
+import { archiveOf } from '../../control/backup/archive.ts';
+import { forgetArchive } from '../../jobs/backup/archive.ts';
 import { type RepositoryOptions, repositoryOf } from '../../jobs/repository.ts';
 import { listStored, type StoredOptions, plainBackup } from '../../jobs/stored.ts';
 import { readSystemHistory, type SystemHistory } from '../../control/backup/histories.ts';
@@ -164,7 +165,8 @@ function archive(command: Command): void {
         );
         return context.out.document({ repository: store.where, members });
       }
-      await archiveOf(context, cluster, { store, group, source, zstd });
+      const repository = { ...options, where: store.where };
+      await archiveOf(context, cluster, { repository, group, source, zstd });
       context.progress.done();
       context.out.document({ repository: store.where });
     });

@@ -1,113 +1,50 @@
-/** Archives the WAL of a group from outside the cluster, for as long as the command runs. */
-import { type ArchiveEvent, runArchiver, slotOf } from '../../backup/archive/archiver.ts';
-import { type ArchiveSource, dropSlot } from '../../backup/archive/session.ts';
-import type { Store } from '../../backup/store.ts';
-import type { GroupStatus, MemberStatus } from '../../model/api.ts';
-import { PgorbitError } from '../../system/errors.ts';
-import { fetchLogins, type Logins } from '../../common/client/access.ts';
-import { type Cluster, withNamedCluster } from '../../common/client/cluster.ts';
+/** `pgorbit backup archive`. Its writes block, so a job makes them, and the command stays in control. */
+import { timeoutIn, unanswered } from '../../backup/open-store.ts';
+import type { Cluster } from '../../common/client/cluster.ts';
 import type { Control } from '../../common/control.ts';
+import type { ArchiveJob } from '../../jobs/backup/archive.ts';
 import { groupOf } from '../../jobs/backup/take.ts';
+import { startJob } from '../../jobs/start.ts';
 import { repositoriesOf } from '../../model/repositories.ts';
+import { PgorbitError } from '../../system/errors.ts';
 
-export interface ArchiveRequest {
-  store: Store;
-  group: string | undefined;
-  source: 'primary' | 'logger';
-  /** The level of compression. */
-  zstd?: number | null | undefined;
-}
+/** Time is counted in ticks, so that a suspension of both processes does not count. */
+const TICK_MS = 250;
 
 /**
- * Archives WAL until the caller's signal aborts, and follows the group through failovers. Throws
- * `locked` if the cluster itself already archives to this repository.
+ * Archives WAL until the caller's signal aborts. Throws `locked` if the cluster itself already
+ * archives to this repository, and `timed-out` if a write hangs.
  */
 export async function archiveOf(
-  control: Control,
+  { home, cwd, env, signal, progress }: Control,
   cluster: Cluster,
-  request: ArchiveRequest,
+  request: Pick<ArchiveJob, 'repository' | 'source' | 'zstd'> & { group: string | undefined },
 ): Promise<void> {
-  const first = await groupOf(cluster, request.group);
-  const { where } = request.store;
-  if (repositoriesOf(first).some(({ archive }) => archive.to === where))
+  const group = await groupOf(cluster, request.group);
+  const { where } = request.repository;
+  if (repositoriesOf(group).some(({ archive }) => archive.to === where))
     throw new PgorbitError('locked', `cluster ${cluster.name} archives to ${where} by itself`, {
       hint: 'nothing has to be done: `pgorbit status` shows how far it is. Name another repository for a second archive',
     });
-  await runArchiver({
-    store: request.store,
-    zstd: request.zstd,
+  const timeoutMs = timeoutIn(env);
+  const hung = new AbortController();
+  let silentMs = -Infinity;
+  const timer = setInterval(() => {
+    if ((silentMs += TICK_MS) >= timeoutMs) hung.abort(unanswered(where, timeoutMs));
+  }, TICK_MS);
+  let step = '';
+  const job = {
+    ...request,
+    home,
+    cwd,
     cluster: cluster.name,
     clusterId: cluster.id,
-    group: first.name,
-    signal: control.signal,
-    find: async () => {
-      // Passwords and this machine's certificate may have been replaced since the command started.
-      const { group, logins } = await withNamedCluster(control, cluster.name, async (now) => ({
-        group: await groupOf(now, first.name),
-        logins: await fetchLogins(control, now),
-      }));
-      const member = chooseWalSource(group, request.source);
-      if (member === null)
-        throw new PgorbitError(
-          'host-unreachable',
-          `group ${group.name} has no ${request.source} just now`,
-          { hint: 'the archiver waits for it: see `pgorbit status`' },
-        );
-      return {
-        source: sourceOf(member, logins),
-        others: group.members
-          .filter((one) => one.name !== member.name && one.pid !== null)
-          .map((one) => sourceOf(one, logins)),
-      };
-    },
-    onEvent: (event) => tell(control, event),
-  });
-}
-
-/** Drops the replication slots of the archive. Returns the members that had such a slot. */
-export async function forgetArchive(
-  control: Control,
-  cluster: Cluster,
-  request: Omit<ArchiveRequest, 'source'>,
-): Promise<string[]> {
-  const logins = await fetchLogins(control, cluster);
-  const group = await groupOf(cluster, request.group);
-  const had: string[] = [];
-  for (const member of group.members) {
-    if (
-      member.pid !== null &&
-      (await dropSlot(sourceOf(member, logins), slotOf(request.store), control.signal))
-    )
-      had.push(member.name);
-  }
-  return had;
-}
-
-const sourceOf = (member: MemberStatus, logins: Logins): ArchiveSource => ({
-  member: member.name,
-  host: member.address,
-  port: member.port,
-  ...logins.replication,
-});
-
-function tell(control: Control, event: ArchiveEvent): void {
-  const { progress } = control;
-  if (event.kind === 'streaming')
-    progress.step(
-      `archive timeline ${event.timeline} from ${event.member} to ${event.dir} (slot ${event.slot})`,
-    );
-  else if (event.kind === 'archived') progress.detail(`to ${event.lsn}`);
-  else progress.step(`waiting: ${event.error.message}`);
-}
-
-/** Returns the member whose WAL is archived: the primary, or the first running logger. Pure. */
-export function chooseWalSource(
-  group: GroupStatus,
-  wanted: 'primary' | 'logger',
-): MemberStatus | null {
-  const found =
-    wanted === 'primary'
-      ? group.members.find((member) => member.name === group.primary)
-      : group.members.find((member) => member.role === 'logger' && member.pid !== null);
-  return found ?? null;
+    group: group.name,
+  };
+  await startJob('archive', job, AbortSignal.any([signal, hung.signal]), ({ doing, detail }) => {
+    silentMs = 0;
+    if (doing !== undefined && doing !== step) progress.step((step = doing));
+    if (detail) progress.detail(detail);
+  }).result.finally(() => clearInterval(timer));
+  hung.signal.throwIfAborted();
 }

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 import { loadManifest } from '../../manifest/load.ts';
 import { restoredManifest } from '../plan/first-manifest.ts';
-import { chooseWalSource } from './archive.ts';
+import { chooseWalSource } from '../../jobs/backup/archive.ts';
 import { chooseSource, describeCopy } from '../../jobs/backup/take.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 
