@@ -235,6 +235,7 @@ export class Configurator {
       orders.sizing &&
       fitWalLimits(orders.sizing, spec, {
         diskBytes: member.wal.diskBytes,
+        segmentBytes: 'walSegmentSize' in control ? control.walSegmentSize : 0,
         config,
         observation: member.observation,
       });

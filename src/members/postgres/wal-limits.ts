@@ -1,7 +1,7 @@
 /** Fits the derived limits of WAL to the disk that has a member's WAL, and to its slots. Pure. */
 import { settingsIn } from '../../engine/config.ts';
 import { withWalDisk } from '../../manifest/sizing.ts';
-import { parseSize } from '../../manifest/units.ts';
+import { formatSize, parseSize } from '../../manifest/units.ts';
 import type { DerivedSetting } from '../../model/report.ts';
 import type { Orders } from '../orders.ts';
 import type { Observation } from './observe.ts';
@@ -11,10 +11,14 @@ import type { GroupSpec } from '../../model/spec.ts';
 const SLOT_LIMIT = 'max_slot_wal_keep_size';
 /** A lower limit applies once no slot holds more than this share of it, and so none is at risk. */
 const SAFE_SHARE = 0.5;
+/** A server does not start with a `max_wal_size` below two segments. Adopted ones may have large segments. */
+const LEAST_SEGMENTS: Readonly<Record<string, number>> = { max_wal_size: 2, [SLOT_LIMIT]: 4 };
 
 export interface WalFacts {
   /** The size of the disk for WAL; null if the WAL is in the data directory. */
   diskBytes: number | null;
+  /** 0 while there is no pg_control. */
+  segmentBytes: number;
   /** The text of pgorbit.conf. */
   config: string | null;
   /** Null while the server does not answer, so that its slots are unknown. */
@@ -30,12 +34,18 @@ export interface Fitted {
 export function fitWalLimits(
   sizing: NonNullable<Orders['sizing']>,
   group: Pick<GroupSpec, 'memory' | 'settings'>,
-  { diskBytes, config, observation }: WalFacts,
+  { diskBytes, segmentBytes, config, observation }: WalFacts,
 ): Fitted {
-  const derived =
+  const shares =
     diskBytes === null
       ? sizing.derived
       : withWalDisk(sizing.derived, group, { bytes: diskBytes, servers: sizing.servers });
+  const derived = shares.map((one) => {
+    const segments = LEAST_SEGMENTS[one.name];
+    return segments === undefined || parseSize(one.value)! >= segments * segmentBytes
+      ? one
+      : { ...one, value: formatSize(segments * segmentBytes), reason: `${segments} WAL segments` };
+  });
   const wanted = derived.find(({ name }) => name === SLOT_LIMIT);
   if (wanted === undefined) return { derived, problems: [] };
   const value = settingsIn(config ?? '').get(SLOT_LIMIT) ?? '';
