@@ -17,7 +17,7 @@ import {
 } from '../../backup/succession.ts';
 import { chainOf } from '../../backup/verify.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { PgorbitError, toReport } from '../../system/errors.ts';
 import type { Control } from '../../common/control.ts';
 import { findSharded } from './sharded.ts';
 import { formatMs, formatTime } from '../../common/units.ts';
@@ -67,7 +67,11 @@ export async function chooseRestore(
     // The newest backup of a sharded cluster stands for its present.
     const meant =
       chosen.parts.length > 1 && backup === 'latest' ? (plain ?? chosen.target) : chosen.target;
-    const { read } = await readEach(control, others, options, async (store) => store, true);
+    const { read, failed } = await readEach(control, others, options, async (store) => store, true);
+    for (const [where, error] of failed)
+      control.progress.warn(
+        `${where} can't be read, and may know of a cluster that has replaced ${part.info.cluster}: ${toReport(error).message}`,
+      );
     await refuseReplaced(control, [...(among ?? [selected.store]), ...read], part, meant);
     if (among !== null) await requireReach(control, part, chosen.target);
     return chosen;
