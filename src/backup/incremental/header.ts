@@ -67,7 +67,7 @@ export function unchangedFile(size: number): Buffer {
 }
 
 /** No header needs more than this many bytes from the start of its file. */
-const MOST_HEADER_BYTES = FIXED_BYTES + 4 * SEGMENT_BLOCKS;
+export const MOST_HEADER_BYTES = FIXED_BYTES + 4 * SEGMENT_BLOCKS;
 
 /**
  * Parses and checks the header of a file of `size` bytes. `start` has its first `HEADERS.bytes()`,

@@ -36,12 +36,15 @@ export class Bundle {
   /**
    * Reads one of the files that are stored alone (cutter.ts); null if the backup does not have it.
    * Throws PgorbitError `backup-damaged`.
+   * @param most only so many bytes from its start
    */
-  async get(path: string): Promise<Buffer | null> {
-    const pieces = (await this.#list()).filter(({ part }) => part?.path === path);
+  async get(path: string, most = Infinity): Promise<Buffer | null> {
+    const pieces = (await this.#list()).filter(
+      ({ part }) => part?.path === path && part.offset < most,
+    );
     if (pieces.length === 0) return null;
     const codec = new PieceCodec(this.#settings);
-    const file = Buffer.alloc(pieces[0]!.part!.size);
+    const file = Buffer.alloc(Math.min(pieces[0]!.part!.size, most));
     for (const piece of pieces) {
       const bytes = codec.unpack(piece, await this.#fetch(piece), this.#pathOf(piece));
       contentOf(bytes, piece.part!).copy(file, piece.part!.offset);
@@ -52,14 +55,19 @@ export class Bundle {
   /**
    * Reads files of any size, and leaves out those that the backup lacks. The index does not say where
    * a small file is, so the pieces with small files are read until all are found.
+   * @param most as for get()
    */
-  async pick(paths: ReadonlySet<string>, signal: AbortSignal): Promise<Map<string, Buffer>> {
+  async pick(
+    paths: ReadonlySet<string>,
+    signal: AbortSignal,
+    most = Infinity,
+  ): Promise<Map<string, Buffer>> {
     const found = new Map<string, Buffer>();
     const codec = new PieceCodec(this.#settings);
     const pieces = await this.#list();
     for (const { part } of pieces)
       if (part?.offset === 0 && paths.has(part.path))
-        found.set(part.path, (await this.get(part.path))!);
+        found.set(part.path, (await this.get(part.path, most))!);
     const mayHave = (piece: Piece): boolean =>
       piece.part === null && (this.#contents.get(piece)?.some((path) => paths.has(path)) ?? true);
     await eachOf(pieces.filter(mayHave), this.#store.atOnce, async (piece) => {

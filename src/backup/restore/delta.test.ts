@@ -8,7 +8,7 @@ import { openAccount } from '../../system/account.ts';
 import { unchangedFile } from '../incremental/header.ts';
 import { equalFiles, keepOnly, listFiles, moveInto } from './delta-tasks.ts';
 import { restoredFile } from './delta.ts';
-import { mostWalKept, restoredSizes } from './replay-space.ts';
+import { mostWalKept } from './replay-space.ts';
 
 const PAGES = Buffer.alloc(2 * 8192);
 
@@ -29,28 +29,6 @@ function manifestOf(contents: Record<string, Buffer>): Manifest {
 }
 
 describe('the space of a delta restore', () => {
-  it('counts the blocks of an incremental file as new, as far as the present file has them', () => {
-    const full = manifestOf({
-      'base/5/1': PAGES,
-      'base/5/2': PAGES,
-      'base/5/3': PAGES,
-      'base/5/4': PAGES,
-    });
-    const later = manifestOf({
-      'base/5/INCREMENTAL.1': PAGES,
-      'base/5/INCREMENTAL.2': PAGES,
-      'base/5/INCREMENTAL.3': unchangedFile(PAGES.length),
-      'base/5/5': PAGES,
-    });
-    const present = new Map([['base/5/1', 3 * 8192]]);
-    expect(Object.fromEntries(restoredSizes([full, later], present))).toEqual({
-      'base/5/1': 3 * 8192,
-      'base/5/2': 4 * 8192,
-      'base/5/3': 2 * 8192,
-      'base/5/5': 2 * 8192,
-    });
-  });
-
   it.each([
     ['one checkpoint', [0], 5000],
     ['regular checkpoints', [0, 1000, 2000, 3000, 4000], 2010 + 128],

@@ -1,5 +1,4 @@
 /** How a replay keeps its WAL small, and how much space it needs beyond the files of its backup. */
-import type { Manifest } from '../../engine/basebackup/manifest.ts';
 import { type Lsn, parseLsn, segmentStart } from '../../system/lsn.ts';
 import { malformed, RecordLayout } from '../../wal/blocks.ts';
 import { Growth } from '../../wal/growth.ts';
@@ -8,7 +7,8 @@ import { PAGE_MAGIC, WAL_PAGE } from '../../wal/page.ts';
 import { endTimeAt, isTransactionEnd, RM_XLOG_ID } from '../../wal/record.ts';
 import { RecordWalker } from '../../wal/walker.ts';
 import { readAsReplayed, readSegment } from '../archive/end.ts';
-import { BLOCK_BYTES, SEGMENT_BLOCKS, standsFor } from '../incremental/header.ts';
+import { BLOCK_BYTES } from '../incremental/header.ts';
+import { restoredSizes } from '../incremental/sizes.ts';
 import { checkLineage } from '../incremental/lineage.ts';
 import { damaged } from '../info.ts';
 import type { SystemFolder } from '../repository.ts';
@@ -66,34 +66,10 @@ export function mostWalKept(start: Lsn, checkpoints: readonly Checkpoint[], end:
 }
 
 /**
- * The sizes of the restored files. A manifest does not say which blocks of an incremental file are
- * new, so all count as new, unless the present file shows that they are not. Pure.
- * @param manifests oldest first
+ * Tables grow faster than a WAL with compressed images of pages. A restore for which even this is
+ * too little is given up when its disk runs low (copy/room.ts).
  */
-export function restoredSizes(
-  manifests: readonly Pick<Manifest, 'files'>[],
-  present: ReadonlyMap<string, number>,
-): Map<string, number> {
-  let sizes = new Map<string, number>();
-  for (const { files } of manifests) {
-    const before = sizes;
-    sizes = new Map();
-    for (const { path, size } of files.values()) {
-      const whole = standsFor(path);
-      if (whole === null) sizes.set(path, size);
-      else {
-        const least = before.get(whole) ?? 0;
-        const most = present.get(whole) ?? SEGMENT_BLOCKS * BLOCK_BYTES;
-        const blocks = size - (size % BLOCK_BYTES);
-        sizes.set(whole, Math.max(least, Math.min(least + blocks, most)));
-      }
-    }
-  }
-  return sizes;
-}
-
-/** Compressed images of pages and bulk extensions let tables grow faster than their WAL. */
-const GROWTH_PER_WAL = 10;
+const GROWTH_PER_WAL = 2;
 
 /** Generous figures, for which nothing has to be read. Pure. */
 export function boundReplay({ info, lineage, chain }: Verdict, target: Target): ReplaySpace {
@@ -113,8 +89,6 @@ const walLeftOf = (replayed: number, { segmentSize }: BackupInfo): number =>
   Math.min(replayed, 2 * RESTARTPOINT_BYTES) + 2 * segmentSize;
 
 interface Measuring {
-  /** The sizes of the files that the database system has now, as far as they are known. */
-  present?: ReadonlyMap<string, number>;
   omission?: Omission | undefined;
   signal: AbortSignal;
   onProgress: (segments: number) => void;
@@ -128,12 +102,11 @@ export async function measureReplay(
   system: SystemFolder,
   { info, lineage, chain }: Verdict,
   target: Target,
-  { present = new Map(), omission, signal, onProgress }: Measuring,
+  { omission, signal, onProgress }: Measuring,
 ): Promise<ReplaySpace> {
   const { segmentSize } = info;
   const { history, segments } = chain!;
-  const manifests = (await checkLineage(lineage)).map(({ manifest }) => manifest);
-  const sizes = restoredSizes(manifests, present);
+  const sizes = await restoredSizes(system, await checkLineage(lineage), signal);
   const growth = new Growth(sizes);
   const omitted = new Set(omission?.databases);
   const omittedBytes = sum(

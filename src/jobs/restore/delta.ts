@@ -135,7 +135,6 @@ async function requireDeltaRoom(
   const present = reuses ? await listData(place) : new Map<string, number>();
   const presentBytes = [...present.values()].reduce((sum, size) => sum + size, 0);
   const replay = await measureReplay(system, verdict, target, {
-    present,
     signal,
     onProgress: (segments) => progress.detail(`${segments} segments read`),
   });
