@@ -55,6 +55,8 @@ describe.each(installedVersions())('PostgreSQL %i', (version) => {
       'alter role pgorbit_replication rename to lost',
       'revoke connect on database postgres from public, pgorbit_replication',
       'alter database postgres allow_connections false',
+      'revoke connect on database template1 from public',
+      'revoke connect on database template1 from pgorbit_monitor',
     ]) {
       await sql.query(change);
       expect(await accountsAreSet(sql, secrets), change).toBe(false);
@@ -87,5 +89,14 @@ describe.each(installedVersions())('PostgreSQL %i', (version) => {
     expect(await accountsAreSet(sql, again)).toBe(false);
     await setUpAccounts(sql, again, true);
     expect(await accountsAreSet(sql, again)).toBe(true);
+  });
+
+  it('needs no template1', async () => {
+    await sql.close();
+    sql = server.session('postgres');
+    await sql.query('revoke connect on database template1 from public, pgorbit_monitor');
+    await sql.query('alter database template1 rename to gone');
+    await setUpAccounts(sql, secrets);
+    expect(await accountsAreSet(sql, secrets)).toBe(true);
   });
 });

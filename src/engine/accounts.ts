@@ -117,6 +117,7 @@ export async function setUpAccounts(
   if ((await sql.query(`select where ${IS_AUDITED}`)).length > 0)
     await change(sql, `alter role ${quoteIdent(secrets.monitor.user)} set pgaudit.log = none`);
   await openDatabase(sql, secrets);
+  await openTemplate(sql, secrets);
   const changed = await sql.query<{ role: string; database: string }>(
     `select a.rolname as role, d.datname as database from pg_db_role_setting s
      join pg_roles a on a.oid = s.setrole join pg_database d on d.oid = s.setdatabase
@@ -151,6 +152,18 @@ async function openDatabase(sql: Sql, { replication, monitor }: SecretsDocument)
     sql,
     `grant connect on database postgres to ${quoteIdent(replication.user)}, ${quoteIdent(monitor.user)}`,
   );
+}
+
+/** Selects a row if template1 accepts connections, but not those of this role. */
+const keptOutOfTemplate = (role: string): string =>
+  `select from pg_database t where t.datname = 'template1' and t.datallowconn
+     and not has_database_privilege(${role}, t.oid, 'connect')`;
+
+/** Checks ask in template1 when `postgres` fails. One that is closed or missing is left so. */
+async function openTemplate(sql: Sql, { replication, monitor }: SecretsDocument): Promise<void> {
+  for (const { user } of [replication, monitor])
+    if ((await sql.query(keptOutOfTemplate('$1::name'), [user])).length > 0)
+      await change(sql, `grant connect on database template1 to ${quoteIdent(user)}`);
 }
 
 /** Whether the stored verifier matches one of the superuser's former passwords that is not in use again. */
@@ -209,6 +222,7 @@ export async function accountsAreSet(sql: Sql, secrets: SecretsDocument): Promis
          and (rolname <> $4 or not ${IS_AUDITED} or exists (select from pg_db_role_setting, unnest(setconfig) one
            where setrole = r.oid and setdatabase = 0 and starts_with(one, 'pgaudit.log=')))
          and coalesce(datallowconn and has_database_privilege(r.oid, d.oid, 'connect'), false)
+         and not exists (${keptOutOfTemplate('r.oid')})
          and (current_setting('server_version_num')::int < ${LOGIN_TRIGGERS * 10_000} or exists (
            select from pg_db_role_setting where setrole = r.oid and setdatabase = 0 and setconfig @> $5::text[])) as able
      from pg_authid r left join pg_database d on datname = 'postgres' where rolname = any($1)`,

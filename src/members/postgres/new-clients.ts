@@ -123,12 +123,17 @@ export class NewClients {
   }
 }
 
-/** What a refusal or a timeout in the database postgres means, given the result in another one. */
+/**
+ * What a refusal or a timeout in the database postgres means, given the result in another one. A
+ * refusal that concerns only the other one proves nothing: PostgreSQL checks that a database exists
+ * and is open before it applies settings and loads a session's libraries.
+ */
 function ofBoth(own: Refusal, other: Refusal | null): Refusal {
-  if (own !== TIMED_OUT) return other?.stops === 'logins' ? own : ofOneDatabase(own.message);
-  if (other === FULL) return FULL;
-  return other === TIMED_OUT || other?.stops === 'logins' ? TIMED_OUT : ONE_TIMED_OUT;
+  if (own === TIMED_OUT) return other === null ? ONE_TIMED_OUT : other === FULL ? FULL : own;
+  return other === null || other === FULL ? ofOneDatabase(own.message) : own;
 }
+
+const NO_SUCH_DATABASE = '3D000';
 
 /** SQLSTATE class 28: the account itself was changed, which the agent corrects. */
 const ACCOUNT = /^28/;
@@ -178,7 +183,8 @@ function refusalIn(error: unknown): Refusal | null {
     return null;
   // This function checks the database's privileges and its connection limit. Its SQLSTATEs are also
   // those of an unreadable file and of a full server.
-  if (error.routine === 'CheckMyDatabase') return ofOneDatabase(error.message);
+  if (error.routine === 'CheckMyDatabase' || error.code === NO_SUCH_DATABASE)
+    return ofOneDatabase(error.message);
   return error.code === TOO_MANY_CONNECTIONS ? FULL : ofAllDatabases(error.message);
 }
 
