@@ -11,16 +11,12 @@ export interface AttemptLimits {
    */
   firstWait: number;
   mostWait: number;
-  /**
-   * How long a request may make no progress, over all its attempts, in milliseconds.
-   */
+  /** How long an attempt may make no progress, in milliseconds. No other begins after this time. */
   silence: number;
 }
 
-/** The first attempt leaves time for a second one, because only its connection may be dead. */
-const FIRST_SHARE = 0.4;
-/** An attempt with less time than this share could not succeed. */
-const LEAST_SHARE = 0.05;
+/** A used connection is replaced after this share of the time limit, because it alone may be dead. */
+const USED_SHARE = 0.4;
 
 export class Attempts {
   readonly #limits: AttemptLimits;
@@ -28,15 +24,19 @@ export class Attempts {
   /** How long the failed attempts have waited without progress, with the pauses between them. */
   #waited = 0;
   #since = performance.now();
+  #hasStalled = false;
 
   constructor(limits: AttemptLimits) {
     this.#limits = limits;
   }
 
-  /** How long the present attempt may make no progress. */
-  get timeout(): number {
-    const { silence, tries } = this.#limits;
-    return this.#failed === 0 && tries > 1 ? silence * FIRST_SHARE : silence - this.#waited;
+  get #mayReplace(): boolean {
+    return !this.#hasStalled && this.#limits.tries > 1;
+  }
+
+  /** How long the present attempt may make no progress on a connection that has been used. */
+  get timeoutIfUsed(): number {
+    return this.#limits.silence * (this.#mayReplace ? USED_SHARE : 1);
   }
 
   /** A piece was sent. That does not undo earlier waits, because each attempt sends it again. */
@@ -47,16 +47,23 @@ export class Attempts {
   /** A piece of a download has arrived, which no later attempt repeats. */
   received(): void {
     this.#failed = this.#waited = 0;
+    this.#hasStalled = false;
     this.sent();
   }
 
   /** Counts a failure. Returns the pause before the next attempt, or null if there is none. */
   fail(error: unknown): number | null {
     const { tries, silence, firstWait, mostWait } = this.#limits;
-    this.#waited += error instanceof Stalled ? this.timeout : performance.now() - this.#since;
+    if (error instanceof Stalled) {
+      if (!error.wasUsed || !this.#mayReplace) return null;
+      this.#hasStalled = true;
+      this.#since = performance.now();
+      return 0;
+    }
+    this.#waited += performance.now() - this.#since;
     const pause = backOff(++this.#failed, firstWait, mostWait) * (0.5 + Math.random() / 2);
     this.#waited += pause;
     this.#since = performance.now() + pause;
-    return this.#failed < tries && this.#waited < silence * (1 - LEAST_SHARE) ? pause : null;
+    return this.#failed < tries && this.#waited < silence ? pause : null;
   }
 }

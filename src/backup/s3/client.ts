@@ -338,10 +338,12 @@ export class S3Client {
         const request = writeOf(key, Buffer.from(list), { 'content-type': 'application/xml' });
         await this.#do(key, async (attempts) => {
           try {
-            const text = await this.#text(
+            // Joining the parts can take long, and a second request would disturb it.
+            const answer = await this.#transport.send(
               { ...request, method: 'POST', query: { uploadId } },
-              attempts,
+              { ...this.#patience(attempts), silenceIfUsed: undefined },
             );
+            const text = await textOf(answer);
             if (errorCodeIn(text) !== null)
               throw new BrokenAnswer(`the parts of ${this.#where(key)} were not put together`);
             readCompletion(text);
@@ -430,7 +432,12 @@ export class S3Client {
     if (performance.now() < this.#restUntil) throw this.#silent();
     return this.#signal.aborted
       ? { signal: undefined, silence: CLEAN_UP_MS }
-      : { signal: this.#signal, silence: attempts.timeout, onSent: () => attempts.sent() };
+      : {
+          signal: this.#signal,
+          silence: this.#limits.silence,
+          silenceIfUsed: attempts.timeoutIfUsed,
+          onSent: () => attempts.sent(),
+        };
   }
 
   async #text(request: Request, attempts: Attempts): Promise<string> {

@@ -55,6 +55,13 @@ const LASTING_NETWORK = /CERT|SELF_SIGNED|UNABLE_TO|ERR_TLS|ERR_SSL|EPROTO|ERR_I
 /** The server does not answer, or stops in the middle of an answer. */
 export class Stalled extends Error {
   readonly code = 'ETIMEDOUT';
+  /** Whether the connection has carried an answer before, so that it alone may have died since. */
+  readonly wasUsed: boolean;
+
+  constructor(ms: number, wasUsed: boolean) {
+    super(`no byte within ${ms} ms`);
+    this.wasUsed = wasUsed;
+  }
 }
 
 /** An answer that reports success, but is invalid or incomplete. */

@@ -58,7 +58,7 @@ describe('transient failures', () => {
       const skip = skippableTime();
       s3.onSilence = () => skip(61_000);
     }
-    // Two silent attempts take all the time that a request has.
+    // A silent connection is replaced only once.
     const times = fault.kind === 'silence' ? 1 : 2;
     await store.put('other', Buffer.from('x'));
     for (const work of [

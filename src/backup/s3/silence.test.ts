@@ -1,5 +1,6 @@
 /** A service that accepts connections, and then is silent or slow. */
 import { createServer, type RequestListener } from 'node:http';
+import { setTimeout as pause } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import {
   errorOf,
@@ -9,27 +10,38 @@ import {
 } from '../../system/testing/fixtures.ts';
 import { TIMEOUT_MS } from '../store.ts';
 import { Attempts } from './attempts.ts';
-import { LIMITS } from './client.ts';
+import { LIMITS, S3Client } from './client.ts';
 import { Stalled } from './explain.ts';
 import { S3Store } from './s3-store.ts';
+import type { S3Settings } from './settings.ts';
 
-async function storeAt(serve: RequestListener, silence: number): Promise<S3Store> {
+async function serving(serve: RequestListener): Promise<S3Settings> {
   const server = createServer(serve);
   const endpoint = `http://127.0.0.1:${await listenOnLoopback(server)}`;
   onTestFinished(() => server.closeAllConnections());
   const keys = { accessKeyId: 'a', secretAccessKey: 'b' };
-  return new S3Store(
-    { endpoint, bucket: 'backups', prefix: 'here', region: 'us-east-1', style: 'path', ...keys },
-    { signal: new AbortController().signal, limits: { silence, firstWait: 1 } },
-  );
+  return {
+    endpoint,
+    bucket: 'backups',
+    prefix: 'here',
+    region: 'us-east-1',
+    style: 'path',
+    ...keys,
+  };
 }
 
-it('spends the time limit once for all attempts', () => {
+const { signal } = new AbortController();
+
+const storeAt = async (serve: RequestListener, silence: number): Promise<S3Store> =>
+  new S3Store(await serving(serve), { signal, limits: { silence, firstWait: 1 } });
+
+it('replaces a used connection once, and gives the next one the whole time limit', () => {
   const attempts = new Attempts(LIMITS);
-  let waited = 0;
-  for (let pause: number | null = 0; pause !== null; pause = attempts.fail(new Stalled()))
-    waited += pause + attempts.timeout;
-  expect(waited).toBeCloseTo(TIMEOUT_MS);
+  expect(attempts.timeoutIfUsed).toBeLessThan(TIMEOUT_MS);
+  expect(attempts.fail(new Stalled(attempts.timeoutIfUsed, true))).toBe(0);
+  expect(attempts.timeoutIfUsed).toBe(TIMEOUT_MS);
+  expect(attempts.fail(new Stalled(TIMEOUT_MS, true))).toBe(null);
+  expect(new Attempts(LIMITS).fail(new Stalled(TIMEOUT_MS, false))).toBe(null);
 });
 
 it.each<[string, RequestListener, (store: S3Store) => Promise<unknown>]>([
@@ -65,4 +77,39 @@ it('goes on with an upload that takes longer than the time limit', async () => {
   }, 600_000);
   await store.put('a', Buffer.alloc(size));
   expect(requests).toBe(1);
+});
+
+it('goes on while the server slowly reads what the kernel has buffered', async () => {
+  const skip = skippableTime();
+  let requests = 0;
+  const store = await storeAt(async (request, answer) => {
+    requests++;
+    for (let step = 0; step < 25; step++) {
+      while (request.read(64 << 10) === null && !request.destroyed) await pause(1);
+      await pause(5);
+      skip(60_000);
+    }
+    request.on('end', () => answer.writeHead(200, { etag: 'x' }).end()).resume();
+  }, 600_000);
+  await store.put('a', Buffer.alloc(3 << 20));
+  expect(requests).toBe(1);
+});
+
+it('waits for a server that takes most of the time limit for each answer', async () => {
+  const skip = skippableTime();
+  const methods: unknown[] = [];
+  const settings = await serving(({ method, url }, answer) => {
+    methods.push(method);
+    skip(480_000);
+    const name = url!.includes('uploads') ? 'Initiate' : 'Complete';
+    const result = `${name}MultipartUploadResult`;
+    answer.writeHead(200, { etag: 'x' });
+    answer.end(`<${result}><UploadId>1</UploadId><ETag>x</ETag></${result}>`);
+  });
+  const client = new S3Client(settings, signal, { ...LIMITS, silence: 600_000 });
+  const upload = await client.upload('a');
+  await upload.part(1, Buffer.from('x'));
+  await upload.complete(1);
+  // Only the part is sent again, because its connection has been used.
+  expect(methods).toEqual(['POST', 'PUT', 'PUT', 'POST']);
 });

@@ -5,6 +5,7 @@
  */
 import { once } from 'node:events';
 import type { Agent, ClientRequest, IncomingMessage, RequestOptions } from 'node:http';
+import { sendQueueOf } from '../../system/send-queue.ts';
 import { errorCodeIn } from './answers.ts';
 import { trusting } from './authorities.ts';
 import { Refusal, Stalled } from './explain.ts';
@@ -27,6 +28,8 @@ export interface Patience {
   signal: AbortSignal | undefined;
   /** The time limit for sending a piece, for the answer, and for its next byte, in milliseconds. */
   silence: number;
+  /** Replaces `silence` once the connection has carried an answer, or the head of this one. */
+  silenceIfUsed?: number | undefined;
   /** Called when a piece of the request's body has been sent. */
   onSent?: () => void;
 }
@@ -41,6 +44,8 @@ export interface Answer {
 
 /** A body is sent in pieces of this size, each of which counts as progress. */
 const PIECE = 256 * 1024;
+/** How often the send queue is read within the time limit. */
+const QUEUE_READS = 20;
 /** An idle connection is closed before a server would do so, which could hit the next request. */
 const IDLE_MS = 4_000;
 /** These errors may mean that temporary keys have expired early, or were replaced. */
@@ -88,7 +93,7 @@ export class Transport {
   async #send(
     request: Request,
     keys: Keys,
-    { signal, silence, onSent }: Patience,
+    { signal, silence, silenceIfUsed = silence, onSent }: Patience,
   ): Promise<Answer> {
     const { default: aws4 } = await (signer ??= import('aws4'));
     signal?.throwIfAborted();
@@ -122,8 +127,9 @@ export class Transport {
     };
     const abort = (): void => cut(signal?.reason);
     let timer: NodeJS.Timeout | undefined;
-    const within = async <T>(work: Promise<T>): Promise<T> => {
-      timer = setTimeout(() => cut(new Stalled(`no byte within ${silence} ms`)), silence);
+    const within = async <T>(work: Promise<T>, wasUsed: boolean): Promise<T> => {
+      const ms = wasUsed ? silenceIfUsed : silence;
+      timer = setTimeout(() => cut(new Stalled(ms, wasUsed)), ms);
       try {
         const result = await work;
         if (failure === null) return result;
@@ -139,11 +145,16 @@ export class Transport {
     sending.once('close', () => signal?.removeEventListener('abort', abort));
     // An error after the head of the answer is also reported by the answer's body.
     sending.on('error', () => {});
-    sendInPieces(sending, body ?? new Uint8Array(), () => {
+    const progressed = (): void => {
       timer?.refresh();
       onSent?.();
-    });
-    const [response] = (await within(once(sending, 'response'))) as [IncomingMessage];
+    };
+    sendInPieces(sending, body ?? new Uint8Array(), progressed);
+    const unwatch = body?.length
+      ? watchQueue(sending, silence / QUEUE_READS, progressed)
+      : undefined;
+    const head = within(once(sending, 'response'), sending.reusedSocket);
+    const [response] = (await head.finally(unwatch)) as [IncomingMessage];
     const server = Date.parse(response.headers.date ?? '');
     if (Number.isFinite(server)) this.#clock = { server, own: performance.now() };
     const drop = (): void => {
@@ -153,7 +164,7 @@ export class Transport {
       const reading: AsyncIterator<Buffer> = response[Symbol.asyncIterator]();
       try {
         for (;;) {
-          const next = await within(reading.next());
+          const next = await within(reading.next(), true);
           if (next.done === true) return;
           yield next.value;
         }
@@ -180,6 +191,22 @@ function sendInPieces(sending: ClientRequest, rest: Uint8Array, onSent: () => vo
     onSent();
     sendInPieces(sending, rest.subarray(PIECE), onSent);
   });
+}
+
+/**
+ * A piece counts as written when the kernel has it, whose buffer holds megabytes. On a slow link,
+ * only that buffer shows the progress.
+ * @returns the function that ends the watch
+ */
+function watchQueue(sending: ClientRequest, everyMs: number, onSent: () => void): () => void {
+  let before: number | null = null;
+  const timer = setTimeout(() => {
+    const queued = sending.socket === null ? null : sendQueueOf(sending.socket);
+    if (before !== null && queued !== null && queued < before) onSent();
+    before = queued;
+    if (queued !== 0 || !sending.writableFinished) timer.refresh();
+  }, everyMs);
+  return () => clearTimeout(timer);
 }
 
 export async function textOf({ body }: Answer): Promise<string> {
