@@ -91,7 +91,7 @@ export class FolderStore implements Store {
     // Not even SIGKILL ends a process that writes to a frozen file system, so another one tries
     // first. rmdir(2) waits for the thaw before it finds that the anchor is no folder.
     if (!this.#hasWritten && this.#anchor !== null)
-      await watchedAbove(this.where)?.probe('rmdir', [this.path(this.#anchor)]);
+      await watchedAbove(this.where)?.probe(['rmdir', this.path(this.#anchor)]);
     this.#hasWritten = true;
     const made = await mkdir(this.path(key), { recursive: true, mode: FOLDER_MODE });
     if (made === undefined) return;

@@ -9,7 +9,7 @@ import { MARK, openRepository, noBackupsIn } from './repository.ts';
 import { S3Store } from './s3/s3-store.ts';
 import { isS3, s3Settings, type S3Options } from './s3/settings.ts';
 import { silence, TIMEOUT_MS, type Store } from './store.ts';
-import { watchFolder, watching } from '../system/paths/watched.ts';
+import { reading, watchFolder, watching } from '../system/paths/watched.ts';
 import { postgresOsUser, type OsUser } from '../system/os-user.ts';
 import { explainStore, FolderStore } from './folder-store.ts';
 import { partChangedBy } from '../system/paths/exposure.ts';
@@ -68,9 +68,7 @@ export const unanswered = (folder: string, ms: number): PgorbitError =>
 /** Gives all later calls in the folder a time limit, too. Throws `timed-out`. */
 async function requireAnswer(folder: string, ms: number, signal: AbortSignal): Promise<void> {
   const watched = watchFolder(folder, { ms, error: () => unanswered(folder, ms) });
-  // No cache answers statfs(2) in the place of a file server.
-  await watched.probe('stat', ['-f', folder], signal);
-  await watched.probe('dd', [`if=${join(folder, MARK)}`, 'iflag=nofollow', 'count=1'], signal);
+  await watched.probe(reading(join(folder, MARK)), signal);
 }
 
 export function timeoutIn(env: NodeJS.ProcessEnv): number {

@@ -1,10 +1,19 @@
 import { execFileSync } from 'node:child_process';
-import { closeSync, constants, existsSync, openSync } from 'node:fs';
+import {
+  closeSync,
+  constants,
+  existsSync,
+  openSync,
+  promises,
+  readdirSync,
+  rmdirSync,
+  symlinkSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { errorOf, temporaryFolder } from '../testing/fixtures.ts';
 import { open, readFile, stat, writeFile } from './fs.ts';
-import { busyFolders, watchFolder, type WatchedFolder } from './watched.ts';
+import { busyFolders, reading, watchFolder, whileWritable, type WatchedFolder } from './watched.ts';
 
 const TIMEOUT_MS = 50_000;
 const HUNG = new Error('it hangs');
@@ -59,4 +68,33 @@ it('waits for a long call as long as it makes progress', async () => {
   await vi.advanceTimersByTimeAsync(TIMEOUT_MS);
   expect(outcome).toBe(HUNG);
   finish();
+});
+
+function withoutPrograms(): void {
+  vi.stubEnv('PATH', '/nowhere');
+  onTestFinished(() => void vi.unstubAllEnvs());
+}
+
+it('counts only a write that has happened as progress, and needs no other program', async () => {
+  const folder = watched();
+  withoutPrograms();
+  expect(await whileWritable(folder)).toBe(true);
+  expect(readdirSync(folder.path)).toEqual([]);
+  rmdirSync(folder.path);
+  expect(await whileWritable(folder)).toBe(false);
+});
+
+it('notices a first read that hangs without another program, and follows no link', async () => {
+  const folder = watched();
+  const fifo = join(folder.path, 'fifo');
+  execFileSync('mkfifo', [fifo]);
+  symlinkSync(fifo, join(folder.path, 'link'));
+  withoutPrograms();
+  await folder.probe(reading(join(folder.path, 'link')));
+  const outcome = errorOf(folder.probe(reading(fifo)));
+  // This returns when the child has opened the FIFO.
+  const writer = await promises.open(fifo, 'w');
+  onTestFinished(() => writer.close());
+  await vi.advanceTimersByTimeAsync(TIMEOUT_MS);
+  expect(await outcome).toBe(HUNG);
 });

@@ -26,20 +26,44 @@ export interface FolderTimeout {
 /** For a call that may take long. Resolves to whether it has made progress since it was last asked. */
 export type Progress = (folder: WatchedFolder) => Promise<boolean>;
 
-/** A flush shows no progress, so it is awaited as long as a small file can be flushed beside it. */
-export const whileWritable: Progress = async ({ path }) => {
-  const file = join(path, `.${randomBytes(6).toString('hex')}.tmp`);
-  await ended('dd', ['if=/dev/zero', `of=${file}`, 'count=1', 'conv=excl,fsync']);
-  await ended('rm', ['-f', '--', file]);
-  return true;
-};
+/** A full disk has answered, too. The flag `x` follows no symbolic link. */
+const WRITE = `try {
+  const fd = fs.openSync(path, 'wx', 0o600);
+  try { fs.writeSync(fd, 'x'); fs.fsyncSync(fd); fs.closeSync(fd); } finally { fs.unlinkSync(path); }
+} catch ({ code, errno }) {
+  process.exitCode = code === 'ENOSPC' || errno === -os.constants.errno.EDQUOT ? 0 : 1;
+}`;
 
-/** Resolves however the program ends. One that hangs does not keep this process from exiting. */
-function ended(program: string, args: string[], signal?: AbortSignal): Promise<void> {
+/** No cache answers statfs(2) in the place of a file server. */
+const READ = `fs.statfsSync(require('path').dirname(path));
+fs.readSync(fs.openSync(path, fs.constants.O_NOFOLLOW), Buffer.alloc(1));`;
+
+type Command = [program: string, ...args: string[]];
+
+/** That link leads to Node even after an upgrade has removed it, or root's rights are given up. */
+const inNode = (script: string, path: string): Command => [
+  '/proc/self/exe',
+  '-e',
+  `{ const path = process.argv[1]; ${script} }`,
+  path,
+];
+
+/** The command that reads the first byte of a file. */
+export const reading = (file: string): Command => inNode(READ, file);
+
+/** A flush shows no progress, so it is awaited as long as a small file can be flushed beside it. */
+export const whileWritable: Progress = ({ path }) =>
+  succeeds(inNode(WRITE, join(path, `.${randomBytes(6).toString('hex')}.tmp`)));
+
+/** A program that hangs does not keep this process from exiting. */
+function succeeds([program, ...args]: Command, signal?: AbortSignal): Promise<boolean> {
+  // Other variables, such as NODE_EXTRA_CA_CERTS, slow down Node's start.
+  const { PATH, LD_LIBRARY_PATH } = process.env;
+  const env = { PATH, LD_LIBRARY_PATH };
   return new Promise((resolve) => {
-    const child = spawn(program, args, { stdio: 'ignore', killSignal: 'SIGKILL', signal });
-    child.on('exit', () => resolve());
-    child.on('error', () => setTimeout(resolve, child.pid === undefined ? 0 : KILLED_MS));
+    const child = spawn(program, args, { env, stdio: 'ignore', killSignal: 'SIGKILL', signal });
+    child.on('exit', (code) => resolve(code === 0));
+    child.on('error', () => setTimeout(resolve, child.pid === undefined ? 0 : KILLED_MS, false));
     child.unref();
   });
 }
@@ -113,12 +137,12 @@ export class WatchedFolder {
    * Waits for a program that uses the folder, whatever its result is. If the folder hangs already,
    * this costs no thread, and the process can still exit with a code (system/exit.ts).
    */
-  async probe(program: string, args: string[], signal?: AbortSignal): Promise<void> {
+  async probe(command: Command, signal?: AbortSignal): Promise<void> {
     if (this.#isHung) throw this.timeout.error();
     const overdue = new AbortController();
     const cancel = this.#whenOverdue(() => overdue.abort(this.timeout.error()));
     const either = AbortSignal.any([overdue.signal, ...(signal ? [signal] : [])]);
-    await ended(program, args, either).finally(cancel);
+    await succeeds(command, either).finally(cancel);
     either.throwIfAborted();
   }
 
