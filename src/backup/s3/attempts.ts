@@ -16,7 +16,7 @@ export interface AttemptLimits {
 }
 
 /** A used connection is replaced after this share of the time limit, because it alone may be dead. */
-const USED_SHARE = 0.4;
+const USED_SHARE = 0.2;
 
 export class Attempts {
   readonly #limits: AttemptLimits;
@@ -55,7 +55,7 @@ export class Attempts {
   fail(error: unknown): number | null {
     const { tries, silence, firstWait, mostWait } = this.#limits;
     if (error instanceof Stalled) {
-      if (!error.wasUsed || !this.#mayReplace) return null;
+      if (!error.isEarly || !this.#mayReplace) return null;
       this.#hasStalled = true;
       this.#since = performance.now();
       return 0;

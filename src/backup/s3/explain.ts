@@ -55,12 +55,12 @@ const LASTING_NETWORK = /CERT|SELF_SIGNED|UNABLE_TO|ERR_TLS|ERR_SSL|EPROTO|ERR_I
 /** The server does not answer, or stops in the middle of an answer. */
 export class Stalled extends Error {
   readonly code = 'ETIMEDOUT';
-  /** Whether the connection has carried an answer before, so that it alone may have died since. */
-  readonly wasUsed: boolean;
+  /** Whether a used connection was given up before the full timeout, because it alone may be dead. */
+  readonly isEarly: boolean;
 
-  constructor(ms: number, wasUsed: boolean) {
+  constructor(ms: number, isEarly: boolean) {
     super(`no byte within ${ms} ms`);
-    this.wasUsed = wasUsed;
+    this.isEarly = isEarly;
   }
 }
 

@@ -129,7 +129,7 @@ export class Transport {
     let timer: NodeJS.Timeout | undefined;
     const within = async <T>(work: Promise<T>, wasUsed: boolean): Promise<T> => {
       const ms = wasUsed ? silenceIfUsed : silence;
-      timer = setTimeout(() => cut(new Stalled(ms, wasUsed)), ms);
+      timer = setTimeout(() => cut(new Stalled(ms, ms < silence)), ms);
       try {
         const result = await work;
         if (failure === null) return result;
