@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { readOwner } from '../src/backup/owner.ts';
 import { openRepository, SystemFolder } from '../src/backup/repository.ts';
 import type { RepositoryStatus, StatusDocument } from '../src/model/api.ts';
-import { repositoriesOf } from '../src/model/repositories.ts';
+import { repositoriesOf } from '../src/contract/repositories.ts';
 import { parseLsn } from '../src/system/lsn.ts';
 import { askMember } from './support/ask.ts';
 import { askCluster } from './support/ask-cluster.ts';

@@ -9,7 +9,7 @@ import { readApplied } from '../common/client/admin.ts';
 import { clusterName, withNamedCluster } from '../common/client/cluster.ts';
 import type { Control } from '../common/control.ts';
 import { groupAmong } from '../decide/cluster/names.ts';
-import { choiceOf, repositoriesOf } from '../model/repositories.ts';
+import { choiceOf, repositoriesOf } from '../contract/repositories.ts';
 import type { NamedRepository } from '../model/restore.ts';
 
 export interface Place {

@@ -25,7 +25,7 @@ import { needsCollector } from '../engine/settings.ts';
 import { logFields, memoryText } from './group-keys.ts';
 import { shareText, sharingOf } from './sizing.ts';
 import { same } from '../system/same.ts';
-import { hasSeveral, repositoriesOf } from '../model/repositories.ts';
+import { hasSeveral, repositoriesOf } from '../contract/repositories.ts';
 
 export { formatChanges } from './change.ts';
 export type { Change };

@@ -4,7 +4,7 @@ import { BACKUP } from './defaults.ts';
 import { isSchedule, isTimezone, SCHEDULE_FORMS } from './schedule.ts';
 import { integer, mapping, path, rate, shortOrMapping } from './schema-parts.ts';
 import { parseCompression } from './units.ts';
-import { MOST_REPOSITORIES } from '../model/repositories.ts';
+import { MOST_REPOSITORIES } from '../model/backups.ts';
 
 const checked = (isValid: (text: string) => boolean, error: string) =>
   z.string({ error }).refine(isValid, { error });

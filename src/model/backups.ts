@@ -14,6 +14,8 @@ import {
   type TypeOf,
 } from './schema.ts';
 
+export const MOST_REPOSITORIES = 4;
+
 /**
  * Retains WAL that is not archived yet, on the primary and on every member that may be promoted. It
  * can't clash with a member's slot, because no member's name begins with a hyphen.

@@ -5,7 +5,7 @@
 import * as z from 'zod';
 import { NEWEST, OLDEST } from './versions.ts';
 import { PASSWORD_LENGTH } from './declared.ts';
-import { MOST_REPOSITORIES } from './repositories.ts';
+import { MOST_REPOSITORIES } from './backups.ts';
 
 export const name = z.string().min(1).max(256);
 export const port = z.int().min(1).max(65_535);

@@ -1,4 +1,4 @@
-import { repositoriesOf } from '../../src/model/repositories.ts';
+import { repositoriesOf } from '../../src/contract/repositories.ts';
 import { sendSignal } from '../../src/system/proc.ts';
 import type { TestCluster } from './cluster.ts';
 import { clearLeftovers } from './leftovers.ts';

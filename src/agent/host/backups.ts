@@ -18,7 +18,7 @@ import type { ScheduleOrders, ScheduleNews } from '../../jobs/backup/messages.ts
 import { startJob } from '../../jobs/start.ts';
 import type { Job } from '../../system/job.ts';
 import type { Announced, Announcement } from '../../common/announce.ts';
-import { archiversOf, hasSeveral, withOnly } from '../../model/repositories.ts';
+import { archiversOf, hasSeveral, withOnly } from '../../contract/repositories.ts';
 
 export interface Assignment {
   /** Its group has only the repository that is concerned. */

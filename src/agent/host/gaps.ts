@@ -1,7 +1,7 @@
 /** Has an archive read again when a command or a job has found a gap in it (backup/gaps.ts). */
 import { type Gap, onGap } from '../../backup/gaps.ts';
 import { ADMIN } from '../../common/identity/ca.ts';
-import { archiverId, archiversOf, archivingHosts } from '../../model/repositories.ts';
+import { archiverId, archiversOf, archivingHosts } from '../../contract/repositories.ts';
 import type { Lifecycle } from '../../system/lifecycle.ts';
 import { until } from '../../system/wait.ts';
 import type { Needs } from '../needs.ts';

@@ -18,7 +18,7 @@ import { agentDir } from '../../system/home.ts';
 import { type Lifecycle, sleep } from '../../system/lifecycle.ts';
 import type { Needs } from '../needs.ts';
 import type { Notifier } from '../notify/notifier.ts';
-import { repositoriesOf, asNamed } from '../../model/repositories.ts';
+import { repositoriesOf, asNamed } from '../../contract/repositories.ts';
 
 const EVERY_MS = 500;
 /** While there is a cause for reading, the time from one start to the next doubles within these limits. */

@@ -37,7 +37,7 @@ import { addressBook } from '../../system/addresses.ts';
 import type { Needs } from '../needs.ts';
 import type { HostOptions } from './options.ts';
 import { HostUndo } from './undo.ts';
-import { archiverId, archiversOf, parseArchiverId } from '../../model/repositories.ts';
+import { archiverId, archiversOf, parseArchiverId } from '../../contract/repositories.ts';
 
 /** Runs the process of one group. `O` is the type of its orders (its configuration). */
 interface ServiceRunner<O> {

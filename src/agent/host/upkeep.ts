@@ -17,7 +17,7 @@ import { traitsOf } from '../../model/storage.ts';
 import { parseLsn } from '../../system/lsn.ts';
 import { installViews } from '../../members/postgres/views/install.ts';
 import { positionOfStandby } from '../../members/postgres/steps/replay.ts';
-import { archiverIndex, repositoriesOf } from '../../model/repositories.ts';
+import { archiverIndex, repositoriesOf } from '../../contract/repositories.ts';
 import type { GroupStatus } from '../../model/api.ts';
 
 export type Upkeep = () => Promise<void>;

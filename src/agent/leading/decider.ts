@@ -32,7 +32,8 @@ import { groupKey, type Leadership, type StateStore } from '../../consensus/stor
 import { leaveCluster } from '../../decide/group/leave.ts';
 import { withoutLostMachines, type Machines } from '../../decide/group/lost-machines.ts';
 import type { ReportRequest } from '../../contract/reports.ts';
-import { archiversOf, MOST_REPOSITORIES } from '../../model/repositories.ts';
+import { archiversOf } from '../../contract/repositories.ts';
+import { MOST_REPOSITORIES } from '../../model/backups.ts';
 
 /** The number of attempts to write an operation into a record that changes concurrently. */
 const TRIES = 5;

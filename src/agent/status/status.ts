@@ -49,7 +49,7 @@ import { tenureOf } from '../../members/router/tenure.ts';
 import { wrongClock } from '../../decide/health/clocks.ts';
 import { lockReasons } from '../../decide/health/locks.ts';
 import { slotsOf, waitingConsumers } from '../../decide/health/slots.ts';
-import { archiverIndex, archiversOf, repositoriesOf } from '../../model/repositories.ts';
+import { archiverIndex, archiversOf, repositoriesOf } from '../../contract/repositories.ts';
 import type { DiskReport } from '../../model/disk.ts';
 
 export function statusOf(input: StatusInput): StatusDocument {

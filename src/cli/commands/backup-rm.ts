@@ -12,7 +12,7 @@ import type { Control } from '../../common/control.ts';
 import { isCopyOf } from '../../control/backup/restoring.ts';
 import { readCluster } from '../../common/client/admin.ts';
 import { findSystem } from '../../jobs/restore/sharded.ts';
-import { hasSeveral, repositoriesOf } from '../../model/repositories.ts';
+import { hasSeveral, repositoriesOf } from '../../contract/repositories.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { storedOptions } from '../backup-options.ts';
 import type { Command } from '../command.ts';

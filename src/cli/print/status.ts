@@ -25,7 +25,7 @@ import { sentenceOf } from '../../model/operation.ts';
 import { describeHolder } from '../../model/xmin.ts';
 import { runbooksFor } from '../../decide/health/runbooks.ts';
 import { lockWaitsOf } from '../../decide/health/locks.ts';
-import { repositoriesOf, hasSeveral } from '../../model/repositories.ts';
+import { repositoriesOf, hasSeveral } from '../../contract/repositories.ts';
 import { printable } from '../../system/printable.ts';
 
 export function renderStatus(status: StatusDocument, style: Style): string {

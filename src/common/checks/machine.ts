@@ -37,7 +37,7 @@ import { changedProxies } from '../../decide/cluster/routers.ts';
 import { faultOf, findPgBouncer, requirePgBouncer } from '../../engine/pgbouncer.ts';
 import { readOwnCertificate } from '../identity/own-certificate.ts';
 import { readWebhook } from '../notify/webhook.ts';
-import { repositoriesOf } from '../../model/repositories.ts';
+import { repositoriesOf } from '../../contract/repositories.ts';
 
 export interface CheckInput {
   home: string;

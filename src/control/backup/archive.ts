@@ -5,7 +5,7 @@ import type { Control } from '../../common/control.ts';
 import type { ArchiveJob } from '../../jobs/backup/archive.ts';
 import { groupOf } from '../../jobs/backup/take.ts';
 import { startJob } from '../../jobs/start.ts';
-import { repositoriesOf } from '../../model/repositories.ts';
+import { repositoriesOf } from '../../contract/repositories.ts';
 import { PgorbitError } from '../../system/errors.ts';
 
 /** Time is counted in ticks, so that a suspension of both processes does not count. */

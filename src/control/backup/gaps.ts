@@ -2,7 +2,7 @@
 import type { Gap } from '../../backup/gaps.ts';
 import { withCluster } from '../../common/client/cluster.ts';
 import type { Control } from '../../common/control.ts';
-import { archivingHosts } from '../../model/repositories.ts';
+import { archivingHosts } from '../../contract/repositories.ts';
 
 const TIMEOUT_MS = 8_000;
 

@@ -13,7 +13,7 @@ import { archiveAt, archivedTo } from '../../jobs/repository.ts';
 import { primaryIn, restoreInto } from './restore.ts';
 import { makeWay } from './restoring.ts';
 import type { StoredBackup, StoredOptions } from '../../jobs/stored.ts';
-import { asNamed, choiceOf, repositoriesOf } from '../../model/repositories.ts';
+import { asNamed, choiceOf, repositoriesOf } from '../../contract/repositories.ts';
 import { findTwins } from './twins.ts';
 
 export interface ManifestRestore extends Wanted {

@@ -47,7 +47,7 @@ import { holdingSetting } from '../../engine/extensions.ts';
 import { settleWorkers } from './workers.ts';
 import type { Twins } from './twins.ts';
 import type { SystemFolder } from '../../backup/repository.ts';
-import { repositoriesOf } from '../../model/repositories.ts';
+import { repositoriesOf } from '../../contract/repositories.ts';
 import { archiveSlot } from '../../model/backups.ts';
 import { watchingRoom } from '../../backup/copy/room.ts';
 import { requireRoomFor, type Restoring } from '../../jobs/restore/room.ts';

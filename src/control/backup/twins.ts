@@ -5,7 +5,7 @@ import type { Control } from '../../common/control.ts';
 import { archiveAt, type RepositoryOptions } from '../../jobs/repository.ts';
 import type { Chosen } from '../../jobs/restore/choose.ts';
 import { readEach } from '../../jobs/several.ts';
-import { choiceOf } from '../../model/repositories.ts';
+import { choiceOf } from '../../contract/repositories.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { toReport } from '../../system/errors.ts';
 

@@ -12,7 +12,7 @@ import { isS3 } from '../../backup/s3/settings.ts';
 import { formatBytes } from '../../common/units.ts';
 import { isLow } from '../../members/disk-problems.ts';
 import { statfs } from '../../system/paths/fs.ts';
-import { repositoriesOf } from '../../model/repositories.ts';
+import { repositoriesOf } from '../../contract/repositories.ts';
 
 /** Warns about a repository's disk by the rule of the problem `disk-low`. Pure. */
 export function spaceWarning(

@@ -29,7 +29,7 @@ import { run } from '../../system/programs.ts';
 import { renderUnit, type UnitFacts } from './systemd-unit.ts';
 import { unitPath } from './unit-path.ts';
 import { withGivenPath } from '../../system/paths/search-path.ts';
-import { repositoriesOf } from '../../model/repositories.ts';
+import { repositoriesOf } from '../../contract/repositories.ts';
 
 export interface Unit {
   name: string;

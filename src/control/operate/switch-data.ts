@@ -8,7 +8,7 @@ import { type ErrorReport, PgorbitError } from '../../system/errors.ts';
 import type { Cluster } from '../../common/client/cluster.ts';
 import type { Control, Deadline } from '../../common/control.ts';
 import { Follower, seenIn } from '../observe/follow.ts';
-import { repositoriesOf } from '../../model/repositories.ts';
+import { repositoriesOf } from '../../contract/repositories.ts';
 
 /** How long an interrupted command tries to cancel the preparation. */
 const CANCEL_MS = 5_000;

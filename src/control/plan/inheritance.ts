@@ -5,7 +5,7 @@ import type { ClusterDocument } from '../../model/api.ts';
 import { declares } from '../../model/declared.ts';
 import { isObject } from '../../model/schema.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec, PgBouncerSettings } from '../../model/spec.ts';
-import { repositoriesOf } from '../../model/repositories.ts';
+import { repositoriesOf } from '../../contract/repositories.ts';
 
 type Keys = Record<string, unknown>;
 

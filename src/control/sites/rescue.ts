@@ -37,7 +37,7 @@ import { checkDetachment, type Detached, detachData, firstManifest } from './det
 import { type Detachable, findDetachable } from './detachable.ts';
 import { readRescue, refuseHalfRescued, rescueFile } from './rescue-file.ts';
 import { refuseAnsweringHosts, refuseArchivingHosts } from './signs-of-life.ts';
-import { asNamed, repositoriesOf } from '../../model/repositories.ts';
+import { asNamed, repositoriesOf } from '../../contract/repositories.ts';
 
 export interface RescueOptions {
   /** The name of the new cluster. */

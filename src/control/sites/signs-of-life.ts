@@ -9,7 +9,8 @@ import { archivesDir } from '../../members/archiver/runner.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { knock } from '../../system/knock.ts';
 import type { Detachable } from './detachable.ts';
-import { archiverId, MOST_REPOSITORIES } from '../../model/repositories.ts';
+import { archiverId } from '../../contract/repositories.ts';
+import { MOST_REPOSITORIES } from '../../model/backups.ts';
 import { readConfig } from '../../backup/archive/files.ts';
 
 /** Allows for TCP's first retransmission. */

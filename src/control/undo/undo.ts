@@ -26,7 +26,7 @@ import {
 import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { drive } from '../operate/drive.ts';
 import { onAgent } from './on-agent.ts';
-import { repositoriesOf } from '../../model/repositories.ts';
+import { repositoriesOf } from '../../contract/repositories.ts';
 
 const HOST_IS_SILENT = 'the archiving host does not answer, so this machine reads the repository';
 

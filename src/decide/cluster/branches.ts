@@ -5,7 +5,7 @@ import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { storageHostOf, volumeOf } from '../group/on-volume.ts';
 import { chooseMember, groupAmong } from './names.ts';
-import { archiversOf } from '../../model/repositories.ts';
+import { archiversOf } from '../../contract/repositories.ts';
 
 /**
  * A clone needs the host of its member, and a backup one that is known to reach the repository.

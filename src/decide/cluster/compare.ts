@@ -12,7 +12,7 @@ import { newNotifyFiles } from '../notify/targets.ts';
 import { type Feature, requireRelease } from '../../contract/release.ts';
 import { refuseReserved } from '../../manifest/names.ts';
 import { withCronInWorkers } from '../../engine/extensions.ts';
-import { repositoriesOf } from '../../model/repositories.ts';
+import { repositoriesOf } from '../../contract/repositories.ts';
 
 /**
  * The changes from `before` (null: a new cluster) to `after`. Throws `unsafe` or `remove-primary`

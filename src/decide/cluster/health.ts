@@ -9,7 +9,7 @@ import { healthOf, type Reason } from '../../model/health.ts';
 import { clusterReasons, groupReasons, memberLeaving, memberProblems } from '../health/reasons.ts';
 import { SLOT_LOST } from '../../model/slots.ts';
 import { WRAPAROUND } from '../../model/xmin.ts';
-import { hasSeveral, repositoriesOf } from '../../model/repositories.ts';
+import { hasSeveral, repositoriesOf } from '../../contract/repositories.ts';
 
 /**
  * What must not hold up a change: it may be what mends the backups, the repair of a damaged page

@@ -5,7 +5,7 @@ import type { ClusterEdit, GroupStatus, StatusDocument } from '../../model/api.t
 import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { isUp } from './health.ts';
-import { repositoriesOf } from '../../model/repositories.ts';
+import { repositoriesOf } from '../../contract/repositories.ts';
 
 export const answers = ({ agents }: StatusDocument, host: string): boolean =>
   agents.some((agent) => agent.host === host && agent.state !== 'unreachable');

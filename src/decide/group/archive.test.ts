@@ -5,7 +5,7 @@ import type { ArchiveSettings } from '../../model/spec.ts';
 import { memberRecord, memberSpec, reportOn, Scene } from './testing/build.ts';
 import { HOST_LOST_MS, UNUSABLE_MS } from './archive.ts';
 import { ARCHIVE_SLOT, isArchiveSlot } from '../../model/backups.ts';
-import { archiversOf } from '../../model/repositories.ts';
+import { archiversOf } from '../../contract/repositories.ts';
 
 const settings = (patch: Partial<ArchiveSettings> = {}): ArchiveSettings => ({
   to: '/srv/wal',

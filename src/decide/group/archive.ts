@@ -8,7 +8,7 @@ import { same } from '../../system/same.ts';
 import { FRESH_MS, isMember, lsnNumber, streams, type Context } from './context.ts';
 import { endpoint } from './goals.ts';
 import { awaitsNews } from './news.ts';
-import { archiversOf, repositoriesOf } from '../../model/repositories.ts';
+import { archiversOf, repositoriesOf } from '../../contract/repositories.ts';
 
 /**
  * How long the archiving host's agent may be silent before another host takes over. This is long

@@ -14,7 +14,7 @@ import { hasSeveralDisks } from './witnesses.ts';
 import { archiveSlot } from '../../model/backups.ts';
 import type { Endpoint, Goal, MemberRecord } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
-import { archiversOf } from '../../model/repositories.ts';
+import { archiversOf } from '../../contract/repositories.ts';
 
 /**
  * The name of a member's physical replication slot. PostgreSQL allows lower-case letters, digits

@@ -1,6 +1,6 @@
 /** Which repositories must have the last WAL before a restore in place gives up the present data. */
 import type { ArchiveReport } from '../../model/report.ts';
-import { archiverIndex, repositoriesOf } from '../../model/repositories.ts';
+import { archiverIndex, repositoriesOf } from '../../contract/repositories.ts';
 import { isDelta, type PreparedData, type Restore } from '../../model/restore.ts';
 import { archiveReports } from './archive.ts';
 import type { Context } from './context.ts';

@@ -22,7 +22,7 @@ import { hasStopped, writersOf } from './restore-goals.ts';
 import { withTimelines } from './timelines.ts';
 import { changeSystem, haveReplayed, mayStop, whyUpgradeFails } from './upgrade.ts';
 import { arePromisesAFence, voterSets } from './witnesses.ts';
-import { repositoriesOf } from '../../model/repositories.ts';
+import { repositoriesOf } from '../../contract/repositories.ts';
 import type { ArchiveReport } from '../../model/report.ts';
 import { archiveReports } from './archive.ts';
 import { archivesWithout, missedByDelta } from './restore-archives.ts';

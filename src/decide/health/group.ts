@@ -20,7 +20,7 @@ import { stallOf } from '../group/stall.ts';
 import * as shown from './reasons.ts';
 import { waitOf } from './waits.ts';
 import { writeObstacle } from '../../model/writes.ts';
-import { archiversOf, hasSeveral, repositoriesOf } from '../../model/repositories.ts';
+import { archiversOf, hasSeveral, repositoriesOf } from '../../contract/repositories.ts';
 
 interface Look {
   spec: GroupSpec;

@@ -17,7 +17,7 @@ import { SLOT_AT_RISK } from '../../model/slots.ts';
 import { backupTroubles } from '../cluster/backups.ts';
 import { isUnheard, isUp } from '../cluster/health.ts';
 import { clusterReasons, groupReasons } from '../health/reasons.ts';
-import { hasSeveral, repositoriesOf } from '../../model/repositories.ts';
+import { hasSeveral, repositoriesOf } from '../../contract/repositories.ts';
 
 export interface Condition {
   /** The same for as long as the condition lasts, also if it gets worse. */

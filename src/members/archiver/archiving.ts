@@ -10,7 +10,7 @@ import type { ArchiveProgress, ArchiveReport } from '../../model/report.ts';
 import type { Account, GroupSpec } from '../../model/spec.ts';
 import type { EventDraft } from '../../system/event.ts';
 import type { ArchiverFile, ArchiverStatus } from '../../contract/backups.ts';
-import { archiversOf, repositoriesOf } from '../../model/repositories.ts';
+import { archiversOf, repositoriesOf } from '../../contract/repositories.ts';
 
 export interface ArchiverInput {
   cluster: string;

@@ -19,7 +19,7 @@ import { canClone, copyOf, type CopySource } from '../postgres/copy-of.ts';
 import { describeCopy } from '../postgres/steps/attach-copy.ts';
 import type { BranchContext, OnStep } from './context.ts';
 import { startJob } from '../../jobs/start.ts';
-import { choiceOf, repositoriesOf } from '../../model/repositories.ts';
+import { choiceOf, repositoriesOf } from '../../contract/repositories.ts';
 
 /** Longer than the pause between two flushes of an archive in S3. */
 const ARCHIVED_MS = 20_000;

@@ -4,7 +4,7 @@ import type { ArchiveReport } from '../../model/report.ts';
 import { restorability } from '../../model/restorable.ts';
 import type { MetricFacts } from './facts.ts';
 import { family, OF_HOST, position, seconds, timestamp, type Series } from './family.ts';
-import { archiversOf, repositoriesOf } from '../../model/repositories.ts';
+import { archiversOf, repositoriesOf } from '../../contract/repositories.ts';
 
 const TASKS: BackupTask[] = ['backup', 'test', 'prune', 'look'];
 

@@ -6,7 +6,7 @@ import type { Agent } from '../../agent.ts';
 import { begunBy, type CallContext } from '../../rpc/server.ts';
 import { knownCluster } from '../backups.ts';
 import type { Handlers } from '../handler.ts';
-import { choiceOf, hasSeveral } from '../../../model/repositories.ts';
+import { choiceOf, hasSeveral } from '../../../contract/repositories.ts';
 
 async function begin(
   agent: Agent,

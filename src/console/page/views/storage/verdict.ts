@@ -5,7 +5,7 @@ import { rangesOf, type Backups } from '../../../api/storage.ts';
 import type { Level } from '../../common/marks.tsx';
 import { duration, moment } from '../../format.ts';
 import { t } from './texts.ts';
-import { repositoriesOf } from '../../../../model/repositories.ts';
+import { repositoriesOf } from '../../../../contract/repositories.ts';
 
 export interface Verdict {
   level: Level;

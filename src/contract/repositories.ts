@@ -3,11 +3,9 @@
  * its folder. A repository keeps its archiver, and so the WAL that is kept for it, wherever the
  * manifest lists it. Pure.
  */
-import type { ArchiveRecord, GroupRecord } from './record.ts';
-import type { NamedRepository } from './restore.ts';
-import type { GroupSpec, RepositorySpec } from './spec.ts';
-
-export const MOST_REPOSITORIES = 4;
+import type { ArchiveRecord, GroupRecord } from '../model/record.ts';
+import type { NamedRepository } from '../model/restore.ts';
+import type { GroupSpec, RepositorySpec } from '../model/spec.ts';
 
 /** The repositories of a group's spec or status, in the order of the manifest. */
 export const repositoriesOf = <G extends { archive: unknown; repositories?: unknown[] }>(
