@@ -15,7 +15,7 @@ import '../engine/pidfile.ts';
 import '../engine/preflight.ts';
 import '../engine/tablespaces.ts';
 import '../engine/unlogged.ts';
-import '../volume/compact.ts';
+import '../volume/shared/compact.ts';
 import '../volume/folder-tasks.ts';
 import '../volume/wal-disk/tasks.ts';
 import '../wal/inspect.ts';

@@ -13,7 +13,7 @@ import { ifMissing, PgorbitError } from '../system/errors.ts';
 import { ownTablespaces } from './own-tablespaces.ts';
 import { planClone } from './plan-clone.ts';
 import { measureFiles } from './usage.ts';
-import { shareWal, type ShareWalOptions } from './wal-share.ts';
+import { shareWal, type ShareWalOptions } from './shared/wal-share.ts';
 
 export const cloneDataTask = task(
   'clone-data',

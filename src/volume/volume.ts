@@ -21,12 +21,12 @@ import { chooseDriver } from './probe.ts';
 import { dataIn, makeData } from './data-folder.ts';
 import { measureTask, ownTablespacesTask, shareWalTask } from './folder-tasks.ts';
 import type { UsageMember, VolumeUsage } from './usage.ts';
-import type { ShareWalOptions, ShareWalResult } from './wal-share.ts';
+import type { ShareWalOptions, ShareWalResult } from './shared/wal-share.ts';
 import type { Marker } from '../contract/member-files.ts';
 
 export type { CloneOptions, CloneResult } from './driver.ts';
 export type { UsageMember, VolumeUsage } from './usage.ts';
-export type { ShareWalOptions, ShareWalResult } from './wal-share.ts';
+export type { ShareWalOptions, ShareWalResult } from './shared/wal-share.ts';
 import { requireWholeWal } from './wal-disk/marks.ts';
 import { outsideWal, ownWal } from './wal-disk/tasks.ts';
 

@@ -7,7 +7,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { volumeMemberDir } from '../../system/home.ts';
 import { reach } from '../../system/reach.ts';
 import { run } from '../../volume/command.ts';
-import { planCompaction, rewriteRange } from '../../volume/compact.ts';
+import { planCompaction, rewriteRange } from '../../volume/shared/compact.ts';
 import { foldersBeside } from '../../volume/itemize.ts';
 import { judgeSpace, readSpace } from '../../volume/space.ts';
 import type { Needs } from '../needs.ts';

@@ -41,7 +41,7 @@ import type { OsUser } from '../../system/os-user.ts';
 import { checkMounted, type CheckReport } from '../../volume/check.ts';
 import { requireOwnFolder } from '../../volume/network/needs.ts';
 import { volumeFacts } from '../../volume/facts.ts';
-import { chooseImageFs } from '../../common/checks/image.ts';
+import { chooseImageFs } from '../../volume/image-fs.ts';
 import { ADMIN } from '../../common/identity/ca.ts';
 import type { RpcClient } from '../../common/rpc/client.ts';
 

@@ -20,7 +20,7 @@ import { judgeSpace, readSpace } from '../../volume/space.ts';
 import { openVolume } from '../../volume/volume.ts';
 import { refuseBadSettings } from '../../engine/refused-settings.ts';
 import { nearestFolder } from '../../system/nearest-folder.ts';
-import { chooseImageFs, imageObstacle } from './image.ts';
+import { chooseImageFs, imageObstacle } from '../../volume/image-fs.ts';
 import { refuseLockouts } from './lockout.ts';
 import { judgeMemory, memoryFacts } from './memory.ts';
 import { placeIn } from '../storage.ts';

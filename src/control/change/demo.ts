@@ -8,7 +8,7 @@ import { chooseDriver } from '../../volume/probe.ts';
 import { isPackaged } from '../../system/home.ts';
 import { nearestFolder } from '../../system/nearest-folder.ts';
 import type { ManifestInput } from './manifest.ts';
-import { chooseImageFs, demoSize, imageObstacle } from '../../common/checks/image.ts';
+import { chooseImageFs, demoSize, imageObstacle } from '../../volume/image-fs.ts';
 
 export const DEMO = 'demo';
 

@@ -21,7 +21,7 @@ import { describeOutdated, hostsWithoutRelease, outdated } from '../../decide/cl
 import { nearestFolder } from '../../system/nearest-folder.ts';
 import { memoryFacts } from '../../common/checks/memory.ts';
 import { findPsql } from './machine.ts';
-import { chooseImageFs, imageObstacle } from '../../common/checks/image.ts';
+import { chooseImageFs, imageObstacle } from '../../volume/image-fs.ts';
 import { FIRST_MEMBER_PORT } from '../../decide/cluster/ports.ts';
 import { readStatus } from '../observe/status.ts';
 import { formatBytes } from '../../common/units.ts';

@@ -16,7 +16,7 @@ import { formatBytes } from '../../common/units.ts';
 import { readMade, writeMade } from '../../common/client/admin.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import type { DemoVolume } from '../change/demo.ts';
-import { chooseImageFs, imageObstacle } from '../../common/checks/image.ts';
+import { chooseImageFs, imageObstacle } from '../../volume/image-fs.ts';
 import { volumesHere } from '../../common/storage.ts';
 import type { ImageRecord } from '../../contract/member-files.ts';
 import { requireRelease } from '../../contract/release.ts';

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { clusterSpec, groupSpec, twoMembers } from '../../decide/cluster/testing/specs.ts';
 import { planAgents } from './agents.ts';
 import { keepMajor } from '../../decide/cluster/compare.ts';
-import { chooseImageFs, demoSize, imageObstacle } from '../../common/checks/image.ts';
+import { chooseImageFs, demoSize, imageObstacle } from '../../volume/image-fs.ts';
 import { judgeMemory, memorySetting } from '../../common/checks/memory.ts';
 
 const GB = 1024 ** 3;

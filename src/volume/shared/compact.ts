@@ -2,13 +2,13 @@
  * Gets back the space of overwritten data on btrfs, which frees an extent only when no block of it is in
  * use. Rewriting a range of the primary's file ends its use there; the replicas follow by a reclone.
  */
-import { task } from '../system/account.ts';
-import { exists } from '../system/durable.ts';
-import { PgorbitError } from '../system/errors.ts';
-import { sleep } from '../system/lifecycle.ts';
-import { complaint, run } from './command.ts';
-import { extentBytes, type Extents, readExtents } from './extents.ts';
-import { filesOf, isWal } from './usage.ts';
+import { task } from '../../system/account.ts';
+import { exists } from '../../system/durable.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import { complaint, run } from '../command.ts';
+import { extentBytes, type Extents, readExtents } from '../extents.ts';
+import { filesOf, isWal } from '../usage.ts';
 
 const MB = 1024 ** 2;
 const RANGE_BYTES = 64 * MB;

@@ -20,12 +20,12 @@ import {
   rm,
   utimes,
   type BigIntStats,
-} from '../system/paths/fs.ts';
-import { ifMissing } from '../system/errors.ts';
-import { sleep } from '../system/lifecycle.ts';
-import { syncFolder, withFile } from '../system/durable.ts';
-import { canReadExtents, extentBytes, readExtents, type Extents } from './extents.ts';
-import { accountRanges } from './ranges.ts';
+} from '../../system/paths/fs.ts';
+import { ifMissing } from '../../system/errors.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import { syncFolder, withFile } from '../../system/durable.ts';
+import { canReadExtents, extentBytes, readExtents, type Extents } from '../extents.ts';
+import { accountRanges } from '../ranges.ts';
 
 export interface ShareWalOptions {
   /** The name of a WAL segment. Earlier segments of its timeline are complete in both folders. */

@@ -1,10 +1,10 @@
 /**
  * Chooses the file system of an image volume, and checks whether this machine can create it. Pure.
  */
-import type { ErrorReport } from '../../system/errors.ts';
-import type { DriverName } from '../../model/spec.ts';
-import type { ImageFs } from '../../volume/image-record.ts';
-import type { VolumeFacts } from '../../volume/facts.ts';
+import type { ErrorReport } from '../system/errors.ts';
+import type { DriverName } from '../model/spec.ts';
+import type { ImageFs } from './image-record.ts';
+import type { VolumeFacts } from './facts.ts';
 
 /**
  * Prefers btrfs, whose snapshots take the same short time for any amount of data. XFS is used for
