@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { decodeInfo } from '../backup/info.ts';
 import { errorWith } from '../system/testing/fixtures.ts';
@@ -9,19 +8,9 @@ import { RUNTIME } from './member-files.ts';
 import { GROUP_RECORD } from './record.ts';
 import { STATUS } from './status.ts';
 import { FORMATS } from './testing/formats.ts';
+import { COMMITS, writtenBy } from './testing/samples.ts';
 
-/**
- * Documents and messages that the release at this commit has written, with each field that
- * occurred. Only paths, keys, passwords and the names of machines were replaced.
- */
-const writtenBy = (commit: string) =>
-  readFileSync(new URL(`testdata/${commit}.jsonl`, import.meta.url), 'utf8')
-    .trim()
-    .split('\n')
-    .map((line) => JSON.parse(line));
 const first = (name: string) => writtenBy('546ee18').find(([one]) => one === name)[1];
-
-const COMMITS = ['546ee18', 'e0737a87', '6e4bce50', '766d79d2', 'b3f195a2', '1d956de4'];
 
 describe.each(COMMITS)('what commit %s wrote', (commit) => {
   const samples = writtenBy(commit).filter(([name]) => name !== 'backup.json');

@@ -1,38 +1,75 @@
 /**
- * A group's repositories, and their archivers. An archiver has an index, which names its slot and
- * its folder. A repository keeps its archiver, and so the WAL that is kept for it, wherever the
- * manifest lists it. Pure.
+ * A group's repositories and their archivers, as lists. The formats store them in another way, which
+ * agents that know only one repository can read:
+ *
+ * - A spec and a status have the first repository in fields of the group. They have the whole list in
+ *   `repositories` only if there are several or, in a spec, if the manifest's `backup` is a list.
+ * - A record has the first archiver in `archive`, and the rest in `otherArchives`.
+ *
+ * An archiver's index names its slot and its folder. A repository keeps its archiver, and so the WAL
+ * that is retained for it, wherever the manifest lists the repository. Pure.
  */
+import type { GroupStatus, RepositoryStatus } from '../model/api.ts';
 import type { ArchiveRecord, GroupRecord } from '../model/record.ts';
 import type { NamedRepository } from '../model/restore.ts';
 import type { GroupSpec, RepositorySpec } from '../model/spec.ts';
 
-/** The repositories of a group's spec or status, in the order of the manifest. */
-export const repositoriesOf = <G extends { archive: unknown; repositories?: unknown[] }>(
-  group: G | undefined,
-): NonNullable<G['repositories']>[number][] =>
-  group?.repositories ?? (group?.archive == null ? [] : [group]);
+/** A group's spec or status. */
+interface Group {
+  archive: { to: string } | null;
+  repositories?: { archive: { to: string } }[];
+}
+type Repository<G extends Group> = NonNullable<G['repositories']>[number];
 
-export const hasSeveral = ({ repositories }: { repositories?: unknown[] }): boolean =>
-  (repositories?.length ?? 0) > 1;
+/** In the order of the manifest. Commands use the first unless they are told otherwise. */
+export const repositoriesOf = <G extends Group>(group: G | undefined): Repository<G>[] =>
+  group?.repositories ?? (group?.archive == null ? [] : [{ ...group, archive: group.archive }]);
 
-/** The group as if it had only this repository. */
-export function withOnly<G extends { repositories?: object[] }>(
-  group: G,
-  repository: NonNullable<G['repositories']>[number],
-): G {
-  const { repositories: _, ...rest } = group;
-  return { ...rest, ...repository } as G;
+/** The inverse of repositoriesOf(), for a status. */
+export function repositoryStatusFields(
+  repositories: RepositoryStatus[],
+): Pick<GroupStatus, 'archive' | 'backups' | 'restorable' | 'repositories'> {
+  const { archive = null, backups } = repositories[0] ?? {};
+  const verdicts = repositories.map(({ restorable }) => restorable);
+  return {
+    archive,
+    ...(backups && { backups }),
+    // One repository that can be restored is enough, and one whose state is unknown may be.
+    restorable: verdicts.includes(true) || (verdicts.includes(null) ? null : false),
+    ...(repositories.length > 1 && { repositories }),
+  };
 }
 
-type Archived = Pick<GroupRecord, 'archive' | 'otherArchives'>;
+export const repositoryAt = <G extends Group>(
+  group: G | undefined,
+  to: string | undefined,
+): Repository<G> | undefined => repositoriesOf(group).find(({ archive }) => archive.to === to);
 
-/** By index. Those that are turned off have no host. */
-export const archiversOf = (record: Archived | null | undefined): ArchiveRecord[] =>
+export const archivesOf = <G extends Group>(group: G | undefined): Repository<G>['archive'][] =>
+  repositoriesOf(group).map(({ archive }) => archive);
+
+/** The folder or URL of each repository. */
+export const placesOf = (group: Group | undefined): string[] =>
+  archivesOf(group).map(({ to }) => to);
+
+export const isArchived = (group: Group | undefined): boolean => repositoriesOf(group).length > 0;
+
+export const hasSeveral = (group: Group | undefined): boolean => repositoriesOf(group).length > 1;
+
+type ArchiverFields = Pick<GroupRecord, 'archive' | 'otherArchives'>;
+
+/** By index. An archiver that is turned off has no host. */
+export const archiversOf = (record: ArchiverFields | null | undefined): ArchiveRecord[] =>
   record?.archive === undefined ? [] : [record.archive, ...(record.otherArchives ?? [])];
 
+/** The inverse of archiversOf(). */
+export const archiverFields = ([archive, ...otherArchives]: ArchiveRecord[]): ArchiverFields => ({
+  ...(archive && { archive }),
+  ...(otherArchives.length > 0 && { otherArchives }),
+});
+
 /** -1 if the repository has no archiver yet. */
-export const archiverIndex = (record: Archived | null | undefined, to: string): number =>
+export const archiverIndex = (record: ArchiverFields | null | undefined, to: string): number =>
   archiversOf(record).findIndex((one) => one.to === to);
 
 /** The name of an archiver among those of a host. No group has a dot in its name. */
@@ -49,19 +86,24 @@ export const asNamed = ({ archive: { to, packing } }: RepositorySpec): NamedRepo
   ...(packing?.keyFile != null && { keyFile: packing.keyFile }),
 });
 
-/** For StoredOptions: the repositories to choose among, if the group has several. */
-export const choiceOf = (group: GroupSpec): { among?: NamedRepository[] } =>
-  hasSeveral(group) ? { among: repositoriesOf(group).map(asNamed) } : {};
+export const namedRepositories = (group: GroupSpec | undefined): NamedRepository[] =>
+  repositoriesOf(group).map(asNamed);
 
-interface Archiving {
-  archive: { host: string | null } | null;
+/**
+ * The options of a restore that reads the group's only repository, or chooses among several.
+ * @param allowed limits the choice to these places
+ */
+export function choiceOf(
+  group: GroupSpec | undefined,
+  allowed = placesOf(group),
+): { repo?: string; keyFile?: string | undefined; among?: NamedRepository[] } {
+  const all = namedRepositories(group);
+  if (all.length > 1) return { among: all.filter(({ to }) => allowed.includes(to)) };
+  return all[0] ? { repo: all[0].to, keyFile: all[0].keyFile } : {};
 }
 
 /** The hosts that archive a group, according to the status. */
-export function archivingHosts(
-  groups: readonly (Archiving & { name: string; repositories?: Archiving[] })[],
-  name: string,
-): string[] {
+export function archivingHosts(groups: readonly GroupStatus[], name: string): string[] {
   const group = groups.find((one) => one.name === name);
-  return [...new Set((group?.repositories ?? [group]).flatMap((one) => one?.archive?.host ?? []))];
+  return [...new Set(archivesOf(group).flatMap(({ host }) => host ?? []))];
 }

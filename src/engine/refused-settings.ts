@@ -11,6 +11,7 @@ import { PgorbitError } from '../system/errors.ts';
 import type { ClusterSpec } from '../model/spec.ts';
 import { INCREMENTAL_SINCE } from '../model/versions.ts';
 import { runForeign } from '../system/foreign-program.ts';
+import { repositoriesOf } from '../contract/repositories.ts';
 
 /** Throws `setting-refused` with all settings of `spec` that this PostgreSQL does not accept. */
 export async function refuseBadSettings(
@@ -20,7 +21,7 @@ export async function refuseBadSettings(
   const refused: string[] = [];
   for (const group of Object.values(spec.groups)) {
     if (
-      [group, ...(group.repositories ?? [])].some(({ backup }) => backup?.incremental != null) &&
+      repositoriesOf(group).some(({ backup }) => backup?.incremental != null) &&
       engine.major < INCREMENTAL_SINCE
     )
       throw new PgorbitError(

@@ -9,7 +9,7 @@ import { readApplied } from '../common/client/admin.ts';
 import { clusterName, withNamedCluster } from '../common/client/cluster.ts';
 import type { Control } from '../common/control.ts';
 import { groupAmong } from '../decide/cluster/names.ts';
-import { choiceOf, repositoriesOf } from '../contract/repositories.ts';
+import { archivesOf, isArchived, placesOf, choiceOf } from '../contract/repositories.ts';
 import type { NamedRepository } from '../model/restore.ts';
 
 export interface Place {
@@ -48,13 +48,13 @@ export async function placeOf(
   }
   const spec = await request.spec();
   const { where, groups } = archivedTo(spec, request.group);
-  const choice = choiceOf(spec.groups[groups[0]!]!);
-  const others = choice.among?.slice(1).map(({ to }) => to);
+  const { among } = choiceOf(spec.groups[groups[0]!]);
+  const others = among?.slice(1).map(({ to }) => to);
   if (others === undefined || request.chooses !== true)
     control.progress.note(
       `the repository is ${where}, where cluster ${spec.cluster} archives ${groups.join(', ')}${others ? `; --repo selects ${others.join(' or ')}` : ''}`,
     );
-  return { where, cluster: spec.cluster, ...keyIn(control, spec, where), ...choice };
+  return { where, cluster: spec.cluster, ...keyIn(control, spec, where), ...(among && { among }) };
 }
 
 function keyIn(control: Control, spec: ClusterSpec | null, where: string): Pick<Place, 'keyFile'> {
@@ -72,7 +72,7 @@ export function archiveAt(
   const plain = (name: string): string =>
     isS3(name) ? name.replace(/\/+$/, '') : resolve(cwd, name);
   return [spec.groups[group ?? ''], ...Object.values(spec.groups)]
-    .flatMap((one) => repositoriesOf(one).map(({ archive }) => archive))
+    .flatMap(archivesOf)
     .find(({ to }) => plain(to) === plain(where));
 }
 
@@ -128,15 +128,9 @@ export function archivedTo(
 ): { where: string; groups: string[] } {
   const all = Object.values(spec.groups);
   const meant = wanted === undefined ? all : [groupAmong(all, wanted)];
-  const found = meant.filter(({ archive }) => archive !== null);
-  const where = found[0]?.archive?.to;
-  const lists = new Set(
-    found.map((one) =>
-      repositoriesOf(one)
-        .map(({ archive }) => archive.to)
-        .join(', '),
-    ),
-  );
+  const found = meant.filter(isArchived);
+  const [where] = placesOf(found[0]);
+  const lists = new Set(found.map((one) => placesOf(one).join(', ')));
   if (where === undefined)
     throw new PgorbitError(
       'usage',

@@ -28,18 +28,3 @@ export function restorability(
   if (backups === undefined) return { restorable: null, why: 'unread' };
   return { restorable: true, from: backups.restorableFrom! };
 }
-
-/** One repository that can be restored is enough, and one that is not known may be. Pure. */
-export function bestRestorability(
-  repositories: readonly {
-    archive: Parameters<typeof restorability>[0][number];
-    backups?: BackupStatus | undefined;
-  }[],
-): Restorability {
-  const all = repositories.map(({ archive, backups }) => restorability([archive], backups));
-  return (
-    all.find(({ restorable }) => restorable === true) ??
-    all.find(({ restorable }) => restorable === null) ??
-    all[0] ?? { restorable: false, why: 'no-archive' }
-  );
-}

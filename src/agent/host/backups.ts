@@ -8,7 +8,7 @@ import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
 import type { BackupStatus, BackupSurvey, BackupTask } from '../../model/backups.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import type { PageCheck } from '../../model/report.ts';
-import type { BackupSettings, SecretsDocument } from '../../model/spec.ts';
+import type { BackupSettings, RepositorySpec, SecretsDocument } from '../../model/spec.ts';
 import { engineOf } from '../../model/upgrade.ts';
 import { WRAPAROUND } from '../../model/xmin.ts';
 import { type ErrorReport, toReport } from '../../system/errors.ts';
@@ -18,21 +18,19 @@ import type { ScheduleOrders, ScheduleNews } from '../../jobs/backup/messages.ts
 import { startJob } from '../../jobs/start.ts';
 import type { Job } from '../../system/job.ts';
 import type { Announced, Announcement } from '../../common/announce.ts';
-import { archiversOf, hasSeveral, withOnly } from '../../contract/repositories.ts';
+import { archiversOf, hasSeveral, repositoryAt } from '../../contract/repositories.ts';
 
 export interface Assignment {
-  /** Its group has only the repository that is concerned. */
   document: ClusterDocument;
   secrets: SecretsDocument;
   systemIdentifier: string;
+  repository: Required<RepositorySpec>;
   needsBackup: boolean;
   /** Whether the process only reads what the repository has. */
   watchesOnly: boolean;
-  /** Present if the group has several. */
-  repository?: string;
 }
 
-/** Null unless this host is to watch the group's backups. A standby site has none. */
+/** Null unless this host is to watch the backups of the archiver `index`. A standby site has none. */
 export function assignmentOf(
   host: string,
   known: { cluster: ClusterDocument; secrets: SecretsDocument; record: GroupRecord | undefined },
@@ -44,28 +42,26 @@ export function assignmentOf(
   if (record?.systemIdentifier == null || record.standbySite === true || document.stopped)
     return null;
   const { group, systemIdentifier } = record;
-  const archive = archiversOf(record)[index];
-  const whole = document.spec.groups[group];
-  if (archive?.host !== host || whole === undefined) return null;
-  const entry = whole.repositories?.find((one) => one.archive.to === archive.to);
-  const own = entry === undefined ? whole : withOnly(whole, entry);
-  const needsBackup = archive.needsBackup === true;
-  const watchesOnly = own.backup === undefined && !needsBackup;
+  const archiver = archiversOf(record)[index];
+  if (archiver?.host !== host) return null;
+  const configured = repositoryAt(document.spec.groups[group], archiver.to);
+  // The record follows the manifest a moment later.
+  if (configured === undefined) return null;
+  const needsBackup = archiver.needsBackup === true;
+  const watchesOnly = configured.backup === undefined && !needsBackup;
   // The backups of a datanode are parts of those of its gtm.
   const isPart = Object.values(document.spec.groups).some(({ sharding }) =>
     sharding?.datanodes.includes(group),
   );
-  const backup = own.backup ?? { ...UNSCHEDULED, to: archive.to };
-  if (backup.to !== archive.to || (watchesOnly && isPart)) return null;
-  const groups = { ...document.spec.groups, [group]: { ...own, backup } };
-  const spec = { ...document.spec, engine: engineOf(document.spec, record), groups };
+  if (watchesOnly && isPart) return null;
+  const { archive, backup = { ...UNSCHEDULED, to: archive.to } } = configured;
   return {
-    document: { ...document, spec },
+    document: { ...document, spec: { ...document.spec, engine: engineOf(document.spec, record) } },
     secrets,
     systemIdentifier,
+    repository: { archive, backup },
     needsBackup,
     watchesOnly,
-    ...(hasSeveral(whole) && { repository: archive.to }),
   };
 }
 
@@ -153,7 +149,7 @@ export class BackupRunner {
 
   obey(wanted: Assignment | null): void {
     const [before, after] = [this.#wanted, wanted].map((one) => {
-      const { backup, archive } = one?.document.spec.groups[this.#options.group] ?? {};
+      const { backup, archive } = one?.repository ?? {};
       return {
         place: JSON.stringify([one?.systemIdentifier, backup?.to, archive?.packing?.keyFile]),
         settings: JSON.stringify([backup, archive]),
@@ -162,7 +158,7 @@ export class BackupRunner {
     this.#wanted = wanted;
     if (before!.settings === after!.settings && before!.place === after!.place) return;
     this.#isSuperseded ||= before!.place !== after!.place;
-    // The change may be the cure.
+    // The new settings may mend what has failed, so retry at once.
     for (const failure of this.#failures.values()) failure.retryAt = 0;
     this.#bell.ring();
   }
@@ -214,22 +210,19 @@ export class BackupRunner {
     const now = performance.now();
     if (status !== this.#seen.status) this.#seen = { status, at: now };
     this.#narrate();
-    const whole = status?.groups.find(({ name }) => name === group);
-    if (status === null || whole === undefined) return;
-    const { to } = wanted.document.spec.groups[group]!.backup!;
-    const entry = whole.repositories?.find(({ archive }) => archive.to === to);
+    const groupStatus = status?.groups.find(({ name }) => name === group);
+    const archiver = repositoryAt(groupStatus, wanted.repository.archive.to)?.archive;
     // The status may be of an earlier manifest.
-    if (entry === undefined && whole.archive !== null && whole.archive.to !== to) return;
-    const own = entry === undefined ? whole : withOnly(whole, entry);
+    if (status === null || archiver === undefined) return;
     const held = [...this.#failures].flatMap(([task, { retryAt }]) => (retryAt > now ? task : []));
-    const isEarly = awaitsArchiver(own.archive);
+    const isEarly = awaitsArchiver(archiver);
     if (this.#child === null && (isEarly || held.includes('look'))) return;
     const isDown = status.groups.some(
       ({ name, state, reasons }) =>
         state === 'down' &&
         // A backup needs no transaction ID.
         reasons?.[0]?.parameters['problem'] !== WRAPAROUND &&
-        (name === group || own.sharding?.datanodes.includes(name)),
+        (name === group || groupStatus?.sharding?.datanodes.includes(name)),
     );
     if (now - this.#seen.at > STALE_MS) held.push('backup', 'test', 'prune');
     else if (isDown || isEarly) held.push('backup');
@@ -242,7 +235,8 @@ export class BackupRunner {
       home,
       clusterId,
       authorities: ca(),
-      status: { ...status, groups: status.groups.map((one) => (one === whole ? own : one)) },
+      status,
+      archiver,
       group,
       held,
       failures: this.#failures.get('backup')?.count ?? 0,
@@ -285,8 +279,7 @@ export class BackupRunner {
       }
       if (survey.nextTest === null || Date.parse(survey.nextTest) > Date.now())
         failures.delete('test');
-      if (this.#wanted?.document.spec.groups[this.#options.group]?.backup?.keep === null)
-        failures.delete('prune');
+      if (this.#wanted?.repository.backup.keep === null) failures.delete('prune');
     } else if ('running' in news) {
       this.#running = news.running;
       if (this.#task() === 'backup') {
@@ -340,9 +333,12 @@ export class BackupRunner {
   }
 
   #tell(event: EventDraft): void {
-    const to = this.#wanted?.repository;
-    const message = to === undefined ? event.message : `repository ${to}: ${event.message}`;
-    this.#options.tell({ group: this.#options.group, ...event, message });
+    const { group, tell } = this.#options;
+    const { document, repository } = this.#wanted ?? {};
+    const prefix = hasSeveral(document?.spec.groups[group])
+      ? `repository ${repository?.archive.to}: `
+      : '';
+    tell({ group, ...event, message: prefix + event.message });
   }
 
   /** Ends the process, and forgets what it has said. */

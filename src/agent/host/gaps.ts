@@ -1,7 +1,12 @@
 /** Has an archive read again when a command or a job has found a gap in it (backup/gaps.ts). */
 import { type Gap, onGap } from '../../backup/gaps.ts';
 import { ADMIN } from '../../common/identity/ca.ts';
-import { archiverId, archiversOf, archivingHosts } from '../../contract/repositories.ts';
+import {
+  archiverId,
+  archiversOf,
+  archivingHosts,
+  repositoryAt,
+} from '../../contract/repositories.ts';
 import type { Lifecycle } from '../../system/lifecycle.ts';
 import { until } from '../../system/wait.ts';
 import type { Needs } from '../needs.ts';
@@ -26,9 +31,11 @@ export async function lookAgain(
       const hasLooked = runner?.lookAgain();
       const isShown = async (): Promise<boolean> => {
         const { groups } = await agent.call('GET /v1/status', {}, context);
-        const whole = groups.find(({ name }) => name === group);
-        const own = whole?.repositories?.find(({ archive }) => archive.to === to) ?? whole;
-        return own?.backups?.restorableFrom === runner?.report()?.restorableFrom;
+        const groupStatus = groups.find(({ name }) => name === group);
+        return (
+          repositoryAt(groupStatus, to)?.backups?.restorableFrom ===
+          runner?.report()?.restorableFrom
+        );
       };
       if (hasLooked) await until(async () => hasLooked() && isShown(), WAIT_MS, POLL_MS);
     }),

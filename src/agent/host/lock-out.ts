@@ -18,7 +18,7 @@ import { agentDir } from '../../system/home.ts';
 import { type Lifecycle, sleep } from '../../system/lifecycle.ts';
 import type { Needs } from '../needs.ts';
 import type { Notifier } from '../notify/notifier.ts';
-import { repositoriesOf, asNamed } from '../../contract/repositories.ts';
+import { namedRepositories, repositoriesOf } from '../../contract/repositories.ts';
 
 const EVERY_MS = 500;
 /** While there is a cause for reading, the time from one start to the next doubles within these limits. */
@@ -76,8 +76,8 @@ class LockOutWatch {
     const folders = Object.values(spec.groups).flatMap((one) => {
       const systemIdentifier = view.groups.get(one.name)?.record.systemIdentifier;
       if (systemIdentifier == null) return [];
-      return repositoriesOf(one).map((entry) => ({
-        ...asNamed(entry),
+      return namedRepositories(one).map((named) => ({
+        ...named,
         group: one.name,
         systemIdentifier,
       }));

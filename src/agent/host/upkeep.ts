@@ -17,7 +17,7 @@ import { traitsOf } from '../../model/storage.ts';
 import { parseLsn } from '../../system/lsn.ts';
 import { installViews } from '../../members/postgres/views/install.ts';
 import { positionOfStandby } from '../../members/postgres/steps/replay.ts';
-import { archiverIndex, repositoriesOf } from '../../contract/repositories.ts';
+import { archiverIndex, archivesOf } from '../../contract/repositories.ts';
 import type { GroupStatus } from '../../model/api.ts';
 
 export type Upkeep = () => Promise<void>;
@@ -171,8 +171,7 @@ export function archivedBySlot(
   record: GroupRecord | undefined,
 ): Map<string, WalPosition> {
   const found = new Map<string, WalPosition>();
-  for (const { archive } of repositoriesOf(group)) {
-    const { to, timeline, lsn } = archive;
+  for (const { to, timeline, lsn } of archivesOf(group)) {
     const index = archiverIndex(record, to);
     if (index >= 0 && timeline !== null && lsn !== null)
       found.set(archiveSlot(index), { timeline, lsn });

@@ -12,7 +12,7 @@ import type {
   RouterStatus,
   StatusDocument,
 } from '../../model/api.ts';
-import { bestRestorability, restorability } from '../../model/restorable.ts';
+import { restorability } from '../../model/restorable.ts';
 import { progressOf } from '../../members/archiver/archiving.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import { FRESH_MS, isBlank } from '../../decide/group/context.ts';
@@ -49,7 +49,12 @@ import { tenureOf } from '../../members/router/tenure.ts';
 import { wrongClock } from '../../decide/health/clocks.ts';
 import { lockReasons } from '../../decide/health/locks.ts';
 import { slotsOf, waitingConsumers } from '../../decide/health/slots.ts';
-import { archiverIndex, archiversOf, repositoriesOf } from '../../contract/repositories.ts';
+import {
+  archiverIndex,
+  archiversOf,
+  archivesOf,
+  repositoryStatusFields,
+} from '../../contract/repositories.ts';
 import type { DiskReport } from '../../model/disk.ts';
 
 export function statusOf(input: StatusInput): StatusDocument {
@@ -136,11 +141,9 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     if (member.state === 'unknown' && !input.agents.some(({ host }) => host === member.host))
       member.step = `waiting for host ${member.host} to join`;
   }
-  const repositories = repositoriesOf(spec).map(({ archive }) =>
-    repositoryStatus(archive.to, record, (index) => input.archive?.(spec.name, index), primary),
+  const repositories = archivesOf(spec).map(({ to }) =>
+    repositoryStatus(to, record, (index) => input.archive?.(spec.name, index), primary),
   );
-  const { archive = null, backups } = repositories[0] ?? {};
-  const several = repositories.length > 1 && { repositories };
   // A router needs pgorbit's roles and views, which the copy of a foreign server lacks.
   const { routers = [], pgbouncers = [] } =
     (input.adoption?.phase ?? 'promoting') === 'promoting'
@@ -150,9 +153,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
   const found = judgeGroup({
     spec,
     routers: [...routers, ...pgbouncers],
-    archive,
-    backups,
-    ...several,
+    repositories,
     record,
     members,
     reportOf: (name) => (record?.members[name] === undefined ? null : reportOf(name)),
@@ -189,10 +190,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     ...upgradeStatus(record, primary),
     results: record?.results ?? [],
     ...(spec.sharding && { sharding: { datanodes: spec.sharding.datanodes } }),
-    archive,
-    ...(backups && { backups }),
-    restorable: bestRestorability(repositories).restorable,
-    ...several,
+    ...repositoryStatusFields(repositories),
     ...(slots.length > 0 && { slots }),
     ...(primary?.activity?.oldestXmin && { oldestXmin: primary.activity.oldestXmin }),
     routers,

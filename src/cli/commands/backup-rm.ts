@@ -12,7 +12,7 @@ import type { Control } from '../../common/control.ts';
 import { isCopyOf } from '../../control/backup/restoring.ts';
 import { readCluster } from '../../common/client/admin.ts';
 import { findSystem } from '../../jobs/restore/sharded.ts';
-import { hasSeveral, repositoriesOf } from '../../contract/repositories.ts';
+import { hasSeveral, repositoriesOf, repositoryAt } from '../../contract/repositories.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { storedOptions } from '../backup-options.ts';
 import type { Command } from '../command.ts';
@@ -123,10 +123,7 @@ async function policyOf(control: Control, system: SystemFolder): Promise<Policy>
   );
   // Each of several repositories has its own retention.
   const to = archiveAt(spec, system.store.where, control.cwd, group?.name)?.to;
-  const { backup } =
-    (group !== undefined && hasSeveral(group)
-      ? repositoriesOf(group).find(({ archive }) => archive.to === to)
-      : group) ?? {};
+  const { backup } = (hasSeveral(group) ? repositoryAt(group, to) : repositoriesOf(group)[0]) ?? {};
   if (backup?.keep == null)
     throw new PgorbitError(
       'usage',

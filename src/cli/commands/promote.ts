@@ -8,6 +8,7 @@ import type { Define } from '../command.ts';
 import { primaryUri } from '../connect.ts';
 import type { Context } from '../context.ts';
 import { printOperated } from '../print/operated.ts';
+import { isArchived } from '../../contract/repositories.ts';
 
 interface Options {
   as?: string;
@@ -85,7 +86,7 @@ async function takeOver(context: Context, wanted: string, options: Options): Pro
     takenOver.length > 0 && `Taken over from ${origin}: ${takenOver.join(', ')}.`,
     notLockedOut !== undefined &&
       `${origin} is not locked out of ${notLockedOut.join(', ')}, which could not be reached.`,
-    status?.groups[0]?.archive != null &&
+    isArchived(status?.groups[0]) &&
       `Its backups begin anew: \`pgorbit backup ls\` shows whether it has one, and \`pgorbit backup\` takes one. Those of ${origin} stay until you remove them: \`pgorbit backup ls --repo REPOSITORY --cluster ${origin}\`.`,
     'It has one copy of the data, and commits asynchronously: go on with `pgorbit host add` and `pgorbit add replica`, and then `commit: quorum` in its manifest.',
     '`pgorbit agent install-service --now` starts it at every boot. The lost machines know its credentials until `pgorbit rotate credentials`.',

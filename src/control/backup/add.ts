@@ -14,11 +14,12 @@ import { editManifest } from '../change/change.ts';
 import { COPY_TIMEOUT_MS } from '../observe/follow.ts';
 import { waitFor } from '../observe/wait.ts';
 import { repositoryOf } from '../../jobs/repository.ts';
+import { isArchived, repositoriesOf } from '../../contract/repositories.ts';
 
 const GOES_ON = 'The agents keep trying without this command: see `pgorbit status`.';
 
-function awaited({ backups }: GroupStatus): string[] {
-  const { restorableFrom, running, errors = [] } = backups ?? {};
+function awaited(group: GroupStatus): string[] {
+  const { restorableFrom, running, errors = [] } = repositoriesOf(group)[0]?.backups ?? {};
   if (running?.task === 'full') return [running.progress || 'it begins'];
   if (restorableFrom != null) return [];
   const error = errors.find((one) => one.error.code !== 'locked')?.error;
@@ -42,14 +43,14 @@ export function addBackup(
     const before = await cluster.status();
     const answering = before.agents.filter(({ state }) => state !== 'unreachable');
     requireRelease(answering, 'add-backup', '`add backup`');
-    const { archive, members } = chooseClientGroup(before.groups, wanted.group);
+    const group = chooseClientGroup(before.groups, wanted.group);
     const mayArchive = cluster.file.agents.some(({ host }) =>
-      members.some((one) => one.host === host),
+      group.members.some((one) => one.host === host),
     );
     // A repository that can't be used is to be refused before the manifest names it.
     const confirm = async (): Promise<void> => {
       const env = { ...control.env, PGORBIT_BACKUP_KEY_FILE: undefined };
-      if (archive === null && mayArchive) await repositoryOf({ ...control, env }, to, {}, true);
+      if (!isArchived(group) && mayArchive) await repositoryOf({ ...control, env }, to, {}, true);
     };
     const edit = { backup: { ...wanted, to } };
     const outcome = await editManifest(control, { command: 'add backup', confirm }, edit);
@@ -60,8 +61,8 @@ export function addBackup(
       awaited(chooseClientGroup(groups, wanted.group)),
     );
     progress.done();
-    const { name, backups } = chooseClientGroup(status.groups, wanted.group);
-    const settings = (await cluster.document()).spec.groups[name]!.backup!;
+    const { backups } = repositoriesOf(chooseClientGroup(status.groups, wanted.group))[0]!;
+    const settings = repositoriesOf((await cluster.document()).spec.groups[group.name])[0]!.backup!;
     return { ...outcome, status, backup: backups!.last!.label, settings };
   });
 }

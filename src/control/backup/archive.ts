@@ -5,7 +5,7 @@ import type { Control } from '../../common/control.ts';
 import type { ArchiveJob } from '../../jobs/backup/archive.ts';
 import { groupOf } from '../../jobs/backup/take.ts';
 import { startJob } from '../../jobs/start.ts';
-import { repositoriesOf } from '../../contract/repositories.ts';
+import { repositoryAt } from '../../contract/repositories.ts';
 import { PgorbitError } from '../../system/errors.ts';
 
 /** Time is counted in ticks, so that a suspension of both processes does not count. */
@@ -22,7 +22,7 @@ export async function archiveOf(
 ): Promise<void> {
   const group = await groupOf(cluster, request.group);
   const { where } = request.repository;
-  if (repositoriesOf(group).some(({ archive }) => archive.to === where))
+  if (repositoryAt(group, where) !== undefined)
     throw new PgorbitError('locked', `cluster ${cluster.name} archives to ${where} by itself`, {
       hint: 'nothing has to be done: `pgorbit status` shows how far it is. Name another repository for a second archive',
     });

@@ -16,6 +16,7 @@ import { placeOf } from '../../jobs/repository.ts';
 import type { StoredOptions } from '../../jobs/stored.ts';
 import { COPY_TIMEOUT_MS } from '../observe/follow.ts';
 import { activeLibraries, PRELOADED } from '../../engine/extensions.ts';
+import { archivesOf, hasSeveral } from '../../contract/repositories.ts';
 
 /** Gets sentences about what will be lost, and throws unless the user agrees. */
 export type Confirm = (consequences: string[]) => Promise<void>;
@@ -68,10 +69,10 @@ export function restoreInPlace(
       const place = await placeOf(control, request);
       const { among } = place;
       // The agent that chooses among them can't warn of one that it leaves out.
-      const { repositories, primary } = groupAmong(before.groups, name);
-      for (const { archive } of (among && repositories) ?? [])
+      const groupStatus = groupAmong(before.groups, name);
+      for (const archive of among && hasSeveral(groupStatus) ? archivesOf(groupStatus) : [])
         // Without a primary, every archiver has an error.
-        if (archive.error !== null && primary !== null)
+        if (archive.error !== null && groupStatus.primary !== null)
           control.progress.warn(`${archive.to} may be left out: ${archive.error.message}`);
       const keyFile = among
         ? options.keyFile

@@ -38,7 +38,7 @@ export async function findTwins(
     // A cluster of another name has folders of its own.
     if (info.cluster !== spec.cluster) continue;
     const used = archiveAt(spec, system.store.where, control.cwd, info.group)?.to;
-    const others = choiceOf(spec.groups[info.group]!).among?.filter(({ to }) => to !== used) ?? [];
+    const others = choiceOf(spec.groups[info.group]).among?.filter(({ to }) => to !== used) ?? [];
     const find = async (store: Store): Promise<SystemFolder[]> =>
       (await SystemFolder.all(store)).filter(({ name }) => name === system.name);
     const { read, failed } = await readEach(control, others, options, find, true);

@@ -12,7 +12,7 @@ import { isS3 } from '../../backup/s3/settings.ts';
 import { formatBytes } from '../../common/units.ts';
 import { isLow } from '../../members/disk-problems.ts';
 import { statfs } from '../../system/paths/fs.ts';
-import { repositoriesOf } from '../../contract/repositories.ts';
+import { archivesOf } from '../../contract/repositories.ts';
 
 /** Warns about a repository's disk by the rule of the problem `disk-low`. Pure. */
 export function spaceWarning(
@@ -44,7 +44,7 @@ export async function checkRepositories(control: Control): Promise<Omit<Finding,
     const spec = await specInForce(control, name).catch(
       async () => (await readApplied(control.home, name))?.spec,
     );
-    for (const { archive } of Object.values(spec?.groups ?? {}).flatMap(repositoriesOf))
+    for (const archive of Object.values(spec?.groups ?? {}).flatMap(archivesOf))
       archives.set(archive.to, archive);
   }
   // The agents do not get the key from the environment either.

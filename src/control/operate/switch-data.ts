@@ -8,7 +8,7 @@ import { type ErrorReport, PgorbitError } from '../../system/errors.ts';
 import type { Cluster } from '../../common/client/cluster.ts';
 import type { Control, Deadline } from '../../common/control.ts';
 import { Follower, seenIn } from '../observe/follow.ts';
-import { repositoriesOf } from '../../contract/repositories.ts';
+import { archivesOf } from '../../contract/repositories.ts';
 
 /** How long an interrupted command tries to cancel the preparation. */
 const CANCEL_MS = 5_000;
@@ -85,7 +85,7 @@ export function awaitedAfterSwitch(group: GroupStatus): string[] {
     .filter(({ stoppedSince, state: own }) => stoppedSince === undefined && own !== 'failed')
     .map(({ name, state: own, step }) => `${name}: ${step ?? own}`);
   const { timeline } = members.find(({ role }) => role === 'primary') ?? {};
-  const archives = repositoriesOf(group).map(({ archive }) => archive);
+  const archives = archivesOf(group);
   const lacking = archives.filter((one) => one.timeline !== timeline || one.lsn === null);
   // An archiver that reaches no member may only be early, unless another one has reached them.
   const mayBeEarly = lacking.length === archives.length;

@@ -5,7 +5,7 @@ import type { ClusterDocument } from '../../model/api.ts';
 import { declares } from '../../model/declared.ts';
 import { isObject } from '../../model/schema.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec, PgBouncerSettings } from '../../model/spec.ts';
-import { repositoriesOf } from '../../contract/repositories.ts';
+import { isArchived, placesOf, repositoriesOf } from '../../contract/repositories.ts';
 
 type Keys = Record<string, unknown>;
 
@@ -117,11 +117,9 @@ export const inheritance = (spec: ClusterSpec, group: GroupSpec): string[] => [
   ...(declares(group) ? ['the declarations of roles and databases'] : []),
   ...(spec.monitoring === true ? ['the health checks and metrics'] : []),
   ...(spec.notify ? ['the notifications'] : []),
-  ...(group.archive
+  ...(isArchived(group)
     ? [
-        `${group.backup ? 'the backups' : 'the archiving'} to ${repositoriesOf(group)
-          .map(({ archive }) => archive.to)
-          .join(' and ')}`,
+        `${repositoriesOf(group)[0]?.backup ? 'the backups' : 'the archiving'} to ${placesOf(group).join(' and ')}`,
       ]
     : []),
 ];

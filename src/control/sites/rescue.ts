@@ -37,7 +37,7 @@ import { checkDetachment, type Detached, detachData, firstManifest } from './det
 import { type Detachable, findDetachable } from './detachable.ts';
 import { readRescue, refuseHalfRescued, rescueFile } from './rescue-file.ts';
 import { refuseAnsweringHosts, refuseArchivingHosts } from './signs-of-life.ts';
-import { asNamed, repositoriesOf } from '../../contract/repositories.ts';
+import { namedRepositories } from '../../contract/repositories.ts';
 
 export interface RescueOptions {
   /** The name of the new cluster. */
@@ -227,20 +227,15 @@ async function systemsOf(
   control: Control,
   { spec, group, document, owner }: Detachable,
 ): Promise<{ systems: SystemFolder[]; failed: Map<string, unknown> }> {
-  const { read, failed } = await readEach(
-    control,
-    repositoriesOf(group).map(asNamed),
-    {},
-    async (store) => {
-      const found: SystemFolder[] = [];
-      for (const system of await SystemFolder.all(store)) {
-        if (system.name.replace(/-\d+$/, '') !== `${spec.cluster}-${group.name}`) continue;
-        const id = (await readOwner(system))?.clusterId;
-        if (id !== undefined && (id === document.id || id === owner?.clusterId)) found.push(system);
-      }
-      return found;
-    },
-  );
+  const { read, failed } = await readEach(control, namedRepositories(group), {}, async (store) => {
+    const found: SystemFolder[] = [];
+    for (const system of await SystemFolder.all(store)) {
+      if (system.name.replace(/-\d+$/, '') !== `${spec.cluster}-${group.name}`) continue;
+      const id = (await readOwner(system))?.clusterId;
+      if (id !== undefined && (id === document.id || id === owner?.clusterId)) found.push(system);
+    }
+    return found;
+  });
   if (read.length > 0 || failed.size === 0) return { systems: read.flat(), failed };
   const causes = [...failed.values()];
   throw new PgorbitError(

@@ -26,7 +26,7 @@ import {
 import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { drive } from '../operate/drive.ts';
 import { onAgent } from './on-agent.ts';
-import { repositoriesOf } from '../../contract/repositories.ts';
+import { archivesOf, isArchived } from '../../contract/repositories.ts';
 
 const HOST_IS_SILENT = 'the archiving host does not answer, so this machine reads the repository';
 
@@ -198,7 +198,7 @@ async function run<Task extends UndoTask>(
     cluster.learn(status.agents);
     const group = chooseClientGroup(status.groups, stored.group);
     refuseUndo(status, isSearch ? null : group.name);
-    if (!isNamed && group.archive === null) throw withoutArchive(group.name);
+    if (!isNamed && !isArchived(group)) throw withoutArchive(group.name);
     return { status, group };
   };
   try {
@@ -235,7 +235,7 @@ function archivingHost(
   group: GroupStatus,
   task: UndoTask,
 ): string | null {
-  const archives = repositoriesOf(group).map(({ archive }) => archive);
+  const archives = archivesOf(group);
   const [agent] = [...archives.filter(({ error }) => error === null), ...archives].flatMap((one) =>
     agents.filter(({ host, state }) => host === one.host && state !== 'unreachable'),
   );

@@ -100,8 +100,7 @@ export function chooseJob(
  * Whether the archiver has neither begun nor failed. It creates the repository, and its WAL has to
  * continue the first backup.
  */
-export const awaitsArchiver = (archive: Pick<ArchiveStatus, 'state' | 'error'> | null): boolean =>
-  archive === null ||
+export const awaitsArchiver = (archive: Pick<ArchiveStatus, 'state' | 'error'>): boolean =>
   ['unknown', 'starting'].includes(archive.state) ||
   (archive.state === 'stopped' && archive.error === null);
 

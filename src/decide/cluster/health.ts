@@ -1,7 +1,7 @@
 /** Checks whether a cluster is healthy and matches its manifest. Pure. */
 import { proxiesOf } from './routers.ts';
 import { onlyFollows } from '../adoption/view.ts';
-import type { GroupStatus, MemberStatus, StatusDocument, ArchiveStatus } from '../../model/api.ts';
+import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec, Role } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { PAGE_DAMAGED } from '../group/damage.ts';
@@ -9,7 +9,7 @@ import { healthOf, type Reason } from '../../model/health.ts';
 import { clusterReasons, groupReasons, memberLeaving, memberProblems } from '../health/reasons.ts';
 import { SLOT_LOST } from '../../model/slots.ts';
 import { WRAPAROUND } from '../../model/xmin.ts';
-import { hasSeveral, repositoriesOf } from '../../contract/repositories.ts';
+import { archivesOf, hasSeveral, repositoriesOf } from '../../contract/repositories.ts';
 
 /**
  * What must not hold up a change: it may be what mends the backups, the repair of a damaged page
@@ -21,9 +21,6 @@ const isTolerated = ({ code, severity, parameters }: Reason, despiteProblems: bo
       (code !== 'writes-refused' &&
         [PAGE_DAMAGED, SLOT_LOST, WRAPAROUND].includes(parameters['problem'] ?? ''))
     : severity === 'notice' || code === 'member-stopped' || code === 'backup-problem';
-
-const archivesOf = (group: GroupStatus): ArchiveStatus[] =>
-  repositoriesOf(group).map(({ archive }) => archive);
 
 /**
  * Lists why the cluster is not yet healthy or does not match `spec`: one phrase for each member or

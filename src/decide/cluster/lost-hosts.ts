@@ -5,7 +5,7 @@ import type { ClusterEdit, GroupStatus, StatusDocument } from '../../model/api.t
 import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { isUp } from './health.ts';
-import { repositoriesOf } from '../../contract/repositories.ts';
+import { archivesOf } from '../../contract/repositories.ts';
 
 export const answers = ({ agents }: StatusDocument, host: string): boolean =>
   agents.some((agent) => agent.host === host && agent.state !== 'unreachable');
@@ -130,7 +130,7 @@ export function withoutReferences(text: string, spec: ClusterSpec, host: string)
       const meant = members.filter(({ name, role }) => name === written || role === written);
       return written !== 'primary' && meant.length > 0 && meant.every((one) => one.host === host);
     };
-    const archives = repositoriesOf(group).map(({ archive: { hosts } }, i) => ({
+    const archives = archivesOf(group).map(({ hosts }, i) => ({
       path: [...at, ...(group.repositories ? ['backup', String(i)] : []), 'archive'],
       hosts,
     }));

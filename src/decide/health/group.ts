@@ -2,7 +2,6 @@
 import type { AdoptionStatus } from '../../model/adoption.ts';
 import type {
   ArchiveStatus,
-  GroupStatus,
   MemberStatus,
   RouterStatus,
   RepositoryStatus,
@@ -20,16 +19,14 @@ import { stallOf } from '../group/stall.ts';
 import * as shown from './reasons.ts';
 import { waitOf } from './waits.ts';
 import { writeObstacle } from '../../model/writes.ts';
-import { archiversOf, hasSeveral, repositoriesOf } from '../../contract/repositories.ts';
+import { archiversOf } from '../../contract/repositories.ts';
 
 interface Look {
   spec: GroupSpec;
   routers: RouterStatus[];
   record: GroupRecord | null;
   members: MemberStatus[];
-  archive: ArchiveStatus | null;
-  backups: GroupStatus['backups'];
-  repositories?: RepositoryStatus[];
+  repositories: RepositoryStatus[];
   /** The last report of each member; null if it is missing or too old. */
   reportOf: (member: string) => MemberReport | null;
   /** Whether the host does not count as lost yet, and whether its agent has reported of late. */
@@ -218,9 +215,8 @@ const isInUpkeep = ({ operation }: GroupRecord, { name, state, error }: MemberSt
 
 /** What differs from the manifest although the group works. */
 function troubles(look: Look, record: GroupRecord): Reason[] {
-  const { spec, members, routers } = look;
-  const repositories = repositoriesOf(look);
-  const nameOf = ({ to }: ArchiveStatus): string => (hasSeveral(look) ? to : '');
+  const { spec, members, routers, repositories } = look;
+  const nameOf = ({ to }: ArchiveStatus): string => (repositories.length > 1 ? to : '');
   const others = members.filter((member) => member.name !== record.primary);
   const wanted = others.filter(
     (member) => spec.members[member.name] !== undefined && member.stoppedSince === undefined,

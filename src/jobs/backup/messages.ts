@@ -1,6 +1,6 @@
 /** What an agent and its backup processes tell each other. */
-import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
-import type { SecretsDocument } from '../../model/spec.ts';
+import type { ArchiveStatus, ClusterDocument, StatusDocument } from '../../model/api.ts';
+import type { RepositorySpec, SecretsDocument } from '../../model/spec.ts';
 import type { ErrorReport } from '../../system/errors.ts';
 import type { Calls } from '../../common/api/calls.ts';
 import type { DueBackup } from '../../decide/cluster/backups.ts';
@@ -40,6 +40,9 @@ export type BackupResult = ({ answer: object } | { error: ErrorReport }) & {
 export interface ScheduleOrders extends KnownCluster {
   group: string;
   systemIdentifier: string;
+  /** The one repository that the process serves, and the state of its archiver. */
+  repository: Required<RepositorySpec>;
+  archiver: ArchiveStatus;
   /** See `ArchiveRecord.needsBackup`. */
   needsBackup: boolean;
   /** The tasks that must not begin now. */

@@ -24,14 +24,14 @@ export async function takeScheduled(
   request: { due: DueBackup; needsPrimary: boolean } & Pick<TakeRequest, 'noteCheck'>,
 ): Promise<BackupInfo[]> {
   const { due, needsPrimary, noteCheck } = request;
-  const { document, group, status, failures } = orders();
-  const { backup, sharding, checkpoint } = document.spec.groups[group]!;
-  const { to, rate } = backup!;
+  const { document, group, status, failures, repository } = orders();
+  const { sharding, checkpoint } = document.spec.groups[group]!;
+  const { to, rate, source: preferred } = repository.backup;
   const groups = status.groups.filter(
     ({ name }) => name === group || sharding?.datanodes.includes(name),
   );
   const isFromReplica =
-    backup!.source === 'replica' &&
+    preferred === 'replica' &&
     !needsPrimary &&
     failures < FAILURES_OF_REPLICAS &&
     groups.every(hasSoundReplica);

@@ -1,5 +1,5 @@
 /**
- * Watches the repository of a group, and carries out what its `backup` in the manifest asks for. It
+ * Watches one repository of a group, and carries out what its `backup` in the manifest asks for. It
  * runs in a child of the archiving host's agent (agent/host/backups.ts), which restarts it after a
  * failure, and after each backup or test restore, so that their memory is released.
  */
@@ -19,7 +19,6 @@ import {
   type Job,
 } from '../../decide/cluster/backups.ts';
 import type { BackupStatus, BackupTask } from '../../model/backups.ts';
-import type { GroupSpec } from '../../model/spec.ts';
 import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { Bell } from '../../system/lifecycle.ts';
@@ -79,16 +78,9 @@ export class Scheduler {
     this.#exposedSince = orders().exposedSince;
   }
 
-  get #group(): GroupSpec & Required<Pick<GroupSpec, 'backup'>> {
-    const { document, group } = this.#orders();
-    const spec = document.spec.groups[group]!;
-    return { ...spec, backup: spec.backup! };
-  }
-
   get #repository(): StoredOptions & { repo: string } {
-    const { backup, archive } = this.#group;
-    const keyFile = archive?.packing?.keyFile;
-    return { repo: backup.to, ...(keyFile != null && { keyFile }) };
+    const { to, packing } = this.#orders().repository.archive;
+    return { repo: to, ...(packing?.keyFile != null && { keyFile: packing.keyFile }) };
   }
 
   /** Returns after a backup, a test restore or a failure, or when the signal aborts. */
@@ -125,12 +117,11 @@ export class Scheduler {
    * this cluster's source. An archiver that finds no room has been admitted.
    */
   async #barred(system: SystemFolder): Promise<Job[]> {
-    const { clusterId, status, group } = this.#orders();
+    const { clusterId, archiver } = this.#orders();
     const owner = await readOwner(system);
     if (owner !== null && owner.clusterId !== clusterId)
       throw new OfAnotherCluster(system, owner.successor);
-    const { archive } = status.groups.find(({ name }) => name === group) ?? {};
-    const isAdmitted = owner !== null || archive?.error?.code === 'volume-full';
+    const isAdmitted = owner !== null || archiver.error?.code === 'volume-full';
     return isAdmitted ? [] : ['backup', 'test', 'prune'];
   }
 
@@ -141,16 +132,18 @@ export class Scheduler {
 
   /** Tells the agent what the repository has, and returns what is to be done now. */
   async #survey(system: SystemFolder, except: Job[]): Promise<Next> {
-    const { looks } = this.#orders();
-    const { name, backup: settings, sharding } = this.#group;
-    const { archive } = this.#orders().status.groups.find((one) => one.name === name) ?? {};
+    const { looks, document, group, repository, archiver } = this.#orders();
+    const settings = repository.backup;
     const key = JSON.stringify([
       await system.labels(),
-      [archive?.state, archive?.timeline, archive?.gap, settings.keep, settings.timezone],
+      [archiver.state, archiver.timeline, archiver.gap, settings.keep, settings.timezone],
     ]);
     if (this.#known?.key !== key) this.#pruneAt = 0;
     if (this.#known?.key !== key || this.#known.looks !== looks || Date.now() > this.#known.until) {
-      const coverage = await readCoverage(system, sharding !== undefined);
+      const coverage = await readCoverage(
+        system,
+        document.spec.groups[group]!.sharding !== undefined,
+      );
       const mayMend = coverage.isUnsettled || coverage.current.length === 0;
       const until = Date.now() + (mayMend ? LOOK_MS.bucket : REVIEW_MS);
       this.#known = { key, looks, until, coverage, former: await relativesOf(system) };
@@ -252,7 +245,7 @@ export class Scheduler {
 
   async #test(control: Control, system: SystemFolder): Promise<EventDraft> {
     this.#begin('test');
-    const { sql, database } = this.#group.backup.verify!;
+    const { sql, database } = this.#orders().repository.backup.verify!;
     const { usable, current } = this.#known!.coverage;
     const { parts } = await testRestore(
       { ...control, wantedCluster: system.name },
@@ -285,7 +278,7 @@ export class Scheduler {
 
   /** Takes the locks only if there is something to remove, because they refuse others meanwhile. */
   async #prune(system: SystemFolder): Promise<void> {
-    const { keep, timezone } = this.#group.backup;
+    const { keep, timezone } = this.#orders().repository.backup;
     if (keep === null) return;
     const policy = { keep, timezone, now: Date.now() };
     const found = await pruneBackups(system, policy, { dryRun: true });

@@ -10,7 +10,7 @@ import type { ArchiveProgress, ArchiveReport } from '../../model/report.ts';
 import type { Account, GroupSpec } from '../../model/spec.ts';
 import type { EventDraft } from '../../system/event.ts';
 import type { ArchiverFile, ArchiverStatus } from '../../contract/backups.ts';
-import { archiversOf, repositoriesOf } from '../../contract/repositories.ts';
+import { archiversOf, repositoryAt } from '../../contract/repositories.ts';
 
 export interface ArchiverInput {
   cluster: string;
@@ -38,7 +38,7 @@ export function archiverFile({
 }: ArchiverInput): ArchiverFile | null {
   const archive = archiversOf(record)[index];
   if (record === undefined || archive?.host !== host) return null;
-  const settings = repositoriesOf(spec).find((one) => one.archive.to === archive.to)?.archive;
+  const settings = repositoryAt(spec, archive.to)?.archive;
   // The record follows the manifest a moment later. Without its settings, an archiver would lack its key.
   if (spec !== undefined && settings === undefined) return null;
   const remoteTls = remoteTlsOf(serverTls(spec?.settings ?? {}), ca);

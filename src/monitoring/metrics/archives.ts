@@ -4,7 +4,7 @@ import type { ArchiveReport } from '../../model/report.ts';
 import { restorability } from '../../model/restorable.ts';
 import type { MetricFacts } from './facts.ts';
 import { family, OF_HOST, position, seconds, timestamp, type Series } from './family.ts';
-import { archiversOf, repositoriesOf } from '../../contract/repositories.ts';
+import { archiversOf, repositoryAt } from '../../contract/repositories.ts';
 
 const TASKS: BackupTask[] = ['backup', 'test', 'prune', 'look'];
 
@@ -51,10 +51,10 @@ export const ARCHIVE_SERIES: Series[] = [
     ],
     pgorbit_archive_lag_bytes: [
       "The primary's WAL that is not archived. Needs a leading agent.",
-      ({ group, to }, { status }) =>
-        repositoriesOf(status?.groups.find(({ name }) => name === group)).find(
-          ({ archive }) => archive.to === to,
-        )?.archive.lagBytes,
+      ({ group, to }, { status }) => {
+        const groupStatus = status?.groups.find(({ name }) => name === group);
+        return repositoryAt(groupStatus, to)?.archive.lagBytes;
+      },
     ],
     pgorbit_archive_gap: [
       '1 if WAL is missing since the last backup.',

@@ -10,6 +10,7 @@ import type { GroupStatus } from '../../model/api.ts';
 import type { GroupFacts, MetricFacts } from './facts.ts';
 import { family, OF_CLUSTER, seconds, timestamp, type Series } from './family.ts';
 import { groupReasons } from '../../decide/health/reasons.ts';
+import { isArchived } from '../../contract/repositories.ts';
 
 /** How many changes of a group's primary have series of their own. */
 const LATEST_CHANGES = 5;
@@ -107,7 +108,7 @@ export const GROUP_SERIES: Series[] = [
       ],
       pgorbit_group_archive_wanted: [
         '1 if a host of this site has to archive the WAL.',
-        ({ archive }, { status }) => archive !== null && !(status && onlyFollows(status)),
+        (group, { status }) => isArchived(group) && !(status && onlyFollows(status)),
       ],
       pgorbit_group_site_lag_bytes: [
         'With two sites: the WAL that the standby site lacks.',

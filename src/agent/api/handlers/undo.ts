@@ -6,7 +6,7 @@ import type { Agent } from '../../agent.ts';
 import { begunBy, type CallContext } from '../../rpc/server.ts';
 import { knownCluster } from '../backups.ts';
 import type { Handlers } from '../handler.ts';
-import { choiceOf, hasSeveral } from '../../../contract/repositories.ts';
+import { isArchived, choiceOf } from '../../../contract/repositories.ts';
 
 async function begin(
   agent: Agent,
@@ -16,17 +16,14 @@ async function begin(
   const known = await knownCluster(agent, context);
   if (isWriting(task)) refuseUndo(known.status, group);
   const spec = groupAmong(Object.values(known.document.spec.groups), group);
-  const { archive } = spec;
-  if (archive === null) throw withoutArchive(group);
+  if (!isArchived(spec)) throw withoutArchive(group);
   const job = {
     ...known,
     group,
     task,
     host: agent.config.host,
     systemIdentifier: agent.view.groups.get(group)?.record.systemIdentifier ?? undefined,
-    stored: hasSeveral(spec)
-      ? { group, ...choiceOf(spec) }
-      : { group, repo: archive.to, keyFile: archive.packing?.keyFile ?? undefined },
+    stored: { group, ...choiceOf(spec) },
   };
   return { id: agent.services.undo.begin(job, begunBy(context)) };
 }

@@ -6,6 +6,7 @@ import { hasCode } from '../../../system/errors.ts';
 import type { Backups } from '../../api/storage.ts';
 import { route } from '../route.ts';
 import { SharedAnswers } from '../shared-answers.ts';
+import { archivesOf, repositoriesOf } from '../../../contract/repositories.ts';
 
 const LIMITS = { connectMs: 2_000, timeoutMs: 120_000 };
 const STATUS_MS = 3_000;
@@ -17,20 +18,20 @@ async function read(cluster: Cluster, own: string, group: string): Promise<Omit<
   const status = await cluster
     .callHost(own, 'GET /v1/status', {}, { timeoutMs: STATUS_MS })
     .catch(() => null);
-  const archiving = status?.groups.find(({ name }) => name === group)?.archive?.host ?? own;
+  const archiving = archivesOf(status?.groups.find(({ name }) => name === group))[0]?.host ?? own;
   cluster.learn(status?.agents ?? []);
   let failure: unknown;
   for (const host of new Set([archiving, own, ...cluster.hosts].slice(0, 7))) {
     try {
       const answer = await cluster.callHost(host, 'GET /v1/backups/window', { group }, LIMITS);
       const { spec } = answer.document;
-      const { archive, backup, sharding } = spec.groups[group]!;
+      const { archive, backup } = repositoriesOf(spec.groups[group])[0] ?? {};
       return {
         window: answer.window,
         host,
         cluster: spec.cluster,
         group,
-        isSharded: sharding !== undefined,
+        isSharded: spec.groups[group]!.sharding !== undefined,
         inPlace: whyNotInPlace(spec, group, answer.hasOtherSite) === null,
         keyFile: archive?.packing?.keyFile ?? null,
         schedule: backup

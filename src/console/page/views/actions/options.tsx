@@ -6,6 +6,7 @@ import { roleName } from '../../common/marks.tsx';
 import { type ChoiceProps, Choice } from '../../common/parts.tsx';
 import { duration, zone } from '../../format.ts';
 import { texts } from '../../texts.ts';
+import { isArchived } from '../../../../contract/repositories.ts';
 
 const t = texts({
   en: {
@@ -166,7 +167,7 @@ function BranchOptions({
         value={ttlSeconds}
         onChoose={(life) => change({ ttlSeconds: life })}
       />
-      {(group.archive !== null || at !== undefined) && (
+      {(isArchived(group) || at !== undefined) && (
         <Pick
           label={t().data}
           options={[

@@ -1,5 +1,5 @@
 /** The facts below the sentence. Pure. */
-import type { GroupStatus } from '../../../../model/api.ts';
+import type { GroupStatus, RepositoryStatus } from '../../../../model/api.ts';
 import type { Live, Risk } from '../../../../model/live.ts';
 import { restorability } from '../../../../model/restorable.ts';
 import { lagOf, memberWords } from '../../common/member.ts';
@@ -7,6 +7,7 @@ import { ago, bytes, clock, day, duration, list, zone } from '../../format.ts';
 import { groupLink } from '../../route.ts';
 import { changeArgs } from '../events/stories.ts';
 import { t } from './texts.ts';
+import { repositoriesOf } from '../../../../contract/repositories.ts';
 
 export interface Fact {
   label: string;
@@ -83,11 +84,13 @@ function zoneLoss({ zones: outlook }: GroupStatus): Fact | null {
   };
 }
 
+const bestRepository = (group: GroupStatus): RepositoryStatus | undefined =>
+  repositoriesOf(group).find((one) => one.restorable === true) ?? repositoriesOf(group)[0];
+
 function restorable(live: Live, group: GroupStatus, now: number): Fact {
   const fact = { label: t().restorable, href: groupLink(group.name, 'storage') };
-  const sound = group.repositories?.find((one) => one.restorable === true);
-  const archives = (sound ? [sound] : neededWith(live, group)).map(({ archive }) => archive);
-  const verdict = restorability(archives, (sound ?? group).backups);
+  const archives = neededWith(live, group).map((one) => bestRepository(one)?.archive ?? null);
+  const verdict = restorability(archives, bestRepository(group)?.backups);
   if (verdict.restorable !== true)
     return {
       ...fact,

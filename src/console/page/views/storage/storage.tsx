@@ -16,6 +16,7 @@ import { t } from './texts.ts';
 import { useMistakes } from './use-mistakes.ts';
 import { verdictOf } from './verdict.ts';
 import { Volume } from './volume.tsx';
+import { repositoriesOf } from '../../../../contract/repositories.ts';
 
 const EVERY_MS = 30_000;
 /** For a while after news, because the server shares its answers for 5 s. */
@@ -33,13 +34,15 @@ export const storage: View = {
 };
 
 function Storage({ live, group }: ViewProps): JSX.Element {
-  const { archive } = group;
+  // Backups are listed, and restores are offered, for the default repository.
+  const [listed, ...unlisted] = repositoriesOf(group);
+  const archive = listed?.archive ?? null;
   const { volumes, groups } = live.status;
   const event = events.value.findLast(({ kind }) => /backup|archive|restore/.test(kind));
   const news = JSON.stringify([
     useRuns().map(({ state }) => state),
     event,
-    group.backups?.last,
+    listed?.backups?.last,
     archive?.gap,
     archive?.state,
     archive?.timeline,
@@ -111,7 +114,7 @@ function Storage({ live, group }: ViewProps): JSX.Element {
         {backups && (
           <BackupList
             backups={backups}
-            status={group.backups}
+            status={listed?.backups}
             ageMs={ageMs > 2 * EVERY_MS || answer.error ? ageMs : 0}
             onChoose={(at) => {
               choose({ at, centre: at });
@@ -125,7 +128,7 @@ function Storage({ live, group }: ViewProps): JSX.Element {
       ) : (
         <Archive archive={archive} spans={backups && !backups.isSharded ? spans : null} />
       )}
-      {group.repositories?.slice(1).map((one) => (
+      {unlisted.map((one) => (
         <Archive key={one.archive.to} archive={one.archive} spans={null} backups={one.backups} />
       ))}
       {volumes.map((volume) => (

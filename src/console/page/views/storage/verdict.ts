@@ -27,7 +27,6 @@ interface Facts {
 /** The worst news comes first. What can still be restored then moves to the second line. */
 export function verdictOf(facts: Facts): Verdict {
   const base = restorable(facts);
-  const { archive } = facts.group;
   const all = repositoriesOf(facts.group);
   const window = typeof facts.backups === 'object' ? facts.backups?.window : undefined;
   const volume = facts.volumes.find(({ warning }) => warning !== null);
@@ -42,21 +41,21 @@ export function verdictOf(facts: Facts): Verdict {
     all.some(({ backups }) => (backups?.errors.length ?? 0) > 0) && t().taskFailed,
     volume !== undefined && t().volumeWarns(volume.name),
   ].find((one) => one !== false);
-  if (trouble === undefined && base.level === 'ok' && archive?.state === 'unknown')
+  if (trouble === undefined && base.level === 'ok' && all[0]?.archive.state === 'unknown')
     return { level: 'unknown', head: t().archiveUnknown, text: t().both(base.head, base.text) };
   if (trouble === undefined || base.level === 'bad') return base;
   return { level: 'warn', head: trouble, text: t().both(base.head, base.text) };
 }
 
 function restorable({ group, backups, spans, now, lagMs }: Facts): Verdict {
-  const { archive } = group;
-  if (archive === null) return { level: 'warn', head: t().noArchive, text: t().noArchiveText };
+  const { archive, backups: status } = repositoriesOf(group)[0] ?? {};
+  if (archive === undefined) return { level: 'warn', head: t().noArchive, text: t().noArchiveText };
   if (backups === null) return { level: 'work', head: t().reading, text: archive.to };
   if (backups === 'failed') return { level: 'bad', head: t().unreadable, text: '' };
   const all = backups.window.backups;
   if (all.length === 0 && backups.window.damaged.length === 0)
-    return group.backups?.running
-      ? { level: 'work', head: t().firstRuns, text: group.backups.running.progress }
+    return status?.running
+      ? { level: 'work', head: t().firstRuns, text: status.running.progress }
       : { level: 'warn', head: t().noBackup, text: t().noBackupText };
   const sound = all.filter(({ needs }) => needs !== null);
   const newest = sound.at(-1)?.stoppedAt;
