@@ -7,7 +7,6 @@ export { OwnerScope } from './catalog/owner-scope.ts';
 export { REPAIR_SETTING, SET_UP_MOVES } from './catalog/datanode.sql.ts';
 export { CHANNEL } from './catalog/definitions.sql.ts';
 export { familyOf, placeExpression, type Distribution } from './catalog/distribution.ts';
-export { DatanodeSetUp } from './catalog/set-up.ts';
 export {
   holdDefinitions,
   listDatanodes,
@@ -27,4 +26,5 @@ export { asOwner, citusDatabases, registeredIn, unregister } from './citus/membe
 export { hasCitus, markSharedObjects } from './citus/shared-objects.ts';
 export { CITUS_GID, CitusUpkeep } from './citus/upkeep.ts';
 export { finishTransactions, forgetOutcomes, preparedOn } from './commit/recovery.ts';
+export { DatanodeSetUp } from './compat.ts';
 export { onAll } from './nodes.ts';

@@ -3,6 +3,7 @@
  * and the outcomes of distributed transactions. They are in `pg_catalog`, as in Postgres-XC, so
  * that every search path contains them, and pg_dump does not dump them.
  */
+import { EXEMPT_INDEXES } from './compat.ts';
 import {
   CHANNEL,
   COMPUTES_ROWS,
@@ -69,22 +70,11 @@ create table if not exists pg_catalog.pgxc_class (
   pcrelid oid primary key,
   pclocatortype "char" not null,
   pcattnum int2 not null,
-  pcnodes name[] not null
-);
-do $$ begin
+  pcnodes name[] not null,
   -- Whether the coordinator has chosen the distribution, and may therefore choose another one.
-  if not exists (select from pg_attribute where attrelid = 'pgxc_class'::regclass and attname = 'pcautomatic') then
-    alter table pg_catalog.pgxc_class add pcautomatic bool not null default false;
-    alter table if exists pg_catalog.pgxc_transaction add recovered timestamptz;
-    drop function if exists pg_catalog.pgxc_distribute, pg_catalog.pgxc_commit, pg_catalog.pgxc_settle;
-  end if;
-end $$;
--- Earlier releases accepted any collation and operator class for the distribution column of a unique
--- index. Such an index holds only within each datanode, but must not make all further DDL fail.
-create table if not exists pg_catalog.pgxc_exempt as
-  select distinct indrelid, pcattnum, indcollation[n] as indcollation, indclass[n] as indclass
-  from pgxc_class join pg_index on indrelid = pcrelid, generate_series(0, indnkeyatts - 1) as n
-  where (indisunique or indisexclusion) and pcattnum > 0 and indkey[n] = pcattnum;
+  pcautomatic bool not null default false
+);
+${EXEMPT_INDEXES}
 create table if not exists pg_catalog.pgxc_group (
   group_name name primary key,
   group_members name[] not null

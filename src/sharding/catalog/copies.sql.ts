@@ -81,8 +81,8 @@ begin
   update pg_class set relhastriggers = true where oid in (select tgrelid from changed);
 end $$;
 
--- Begins a change of the first of the tables, which cascades to the others. Tables of an earlier
--- release are prepared by their first writer.
+-- Begins a change of the first of the tables, which cascades to the others. Tables that are not
+-- prepared yet are prepared by their first writer.
 create or replace function pg_catalog.pgxc_begin_change(tables oid[], is_alone bool, out has_triggers bool, out was_prepared bool)
 ${PLPGSQL} set plan_cache_mode = force_generic_plan as $$
 declare

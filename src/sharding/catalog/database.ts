@@ -29,12 +29,12 @@ import {
 import { Proofs } from './proofs.ts';
 import { readBuiltIn, type BuiltIn } from './routines.ts';
 import { Tables, type SearchPath } from './tables.ts';
-import { ReadableCopies } from './readable-copies.ts';
+import { ReadableCopies } from '../compat.ts';
 
 /**
  * The application_name of the connection with which a coordinator reads definitions. A number
- * follows, which changes each time the coordinator has compared all versions. Earlier releases wait for
- * that. ANSWERS follows if the coordinator answers on the channel READ instead.
+ * follows, which changes each time the coordinator has compared all versions. announce() waits for that
+ * change, or for an answer on the channel READ if the name ends with ANSWERS.
  */
 const NAME = 'pgorbit definitions';
 const ANSWERS = ' (answers)';
@@ -67,7 +67,7 @@ const HEAD = 5;
 const NOTIFICATION = 'A'.charCodeAt(0);
 
 export class Database {
-  /** Whether the gtm has the functions for scopes. It lacks them while its agent is of an earlier release. */
+  /** Whether the gtm has the functions for scopes. */
   hasScopes = false;
   readonly proofs: Proofs;
   readonly readableCopies: ReadableCopies;

@@ -3,6 +3,7 @@
  * PL/pgSQL, which keeps their plans, and have a search path of their own, so that they print
  * qualified names and call no function of a user.
  */
+import { READ_ALL_DEFINITIONS } from './compat.ts';
 
 /** The comment by which the owner of a function declares that it uses no distributed table. */
 export const USES_NO_TABLES = 'pgorbit: uses no tables';
@@ -229,11 +230,7 @@ select json_build_object(
       or family = 'text' and 'varchar'::regtype in (oprleft, oprright)) order by 1),
   'operators', array(select array[oprname, proname] from pg_operator o
     join pg_proc p on p.oid = oprcode where o.oid >= ${FIRST_USER_OID}))
-); end $$;
-
--- For the coordinators of earlier releases, which need every definition.
-create or replace function pg_catalog.pgxc_definitions(known int8[]) returns json ${HEADER}
-as $$ begin return pgxc_read_definitions(known, true); end $$;`;
+); end $$;`;
 
 /**
  * For the functions of a *scope*: the OIDs of the only relations that a statement can have changed.
@@ -376,7 +373,7 @@ end $$;`;
 };
 
 /** The functions that both engines need. */
-export const READING_FUNCTIONS = DEPARSE + DEFINITIONS + TEMPORARY;
+export const READING_FUNCTIONS = DEPARSE + DEFINITIONS + READ_ALL_DEFINITIONS + TEMPORARY;
 export const DEFINITION_FUNCTIONS =
   READING_FUNCTIONS + NEXTVAL + CANDIDATES + violations(false) + violations(true) + SCOPES;
 

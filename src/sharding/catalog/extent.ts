@@ -39,14 +39,14 @@ export function afterRenaming(names: readonly string[]): Extent {
 }
 
 /**
- * Returns the payload of a notification. Coordinators of earlier releases only search it for `renamed`.
+ * Returns the payload of a notification. It has the word `renamed` only if names may have changed.
  * @param id the others answer with it when they have read the definitions
  * @param xid the gtm's transaction, if it has yet to commit. The others then answer at once.
  */
 export const payloadOf = ({ scope, renamed }: Extent, id: string, xid?: string): string =>
   JSON.stringify({ id, xid, scope, ...(renamed?.length !== 0 && { renamed }) });
 
-/** Any role can send a notification, and agents and earlier releases send no JSON. */
+/** Any role can send a notification, and agents send no JSON. */
 export function readPayload(payload: string): { extent: Extent; id: string | null; xid?: string } {
   const isList = (value: unknown, item: RegExp): value is string[] =>
     Array.isArray(value) && value.every((one) => typeof one === 'string' && item.test(one));

@@ -49,7 +49,7 @@ begin
   return false;
 end $$;
 
--- These come first, because the event trigger of an earlier release may call pgxc_arm_guards() at once.
+-- These come first, because an event trigger that is installed already may call pgxc_arm_guards() at once.
 do $$ begin
   if to_regproc('pgxc_check_caller') is null then
     create function pg_catalog.pgxc_check_caller() returns bool immutable parallel safe language internal as 'pg_is_in_recovery';
@@ -208,7 +208,7 @@ end $$;`;
 export const SET_UP_GUARDS = CHECKS + INSTALL;
 
 /**
- * Guards the tables that a datanode has from an earlier release, or from its copy of the gtm. Each
+ * Guards the tables that lack their guards, such as those from a datanode's copy of the gtm. Each
  * takes a lock for a moment, and the writers of a busy table are not kept waiting for long.
  * @param datanode a superuser's session
  * @throws if a table stays locked. The next call continues.

@@ -10,9 +10,8 @@ import { failure } from '../../router/testing/test-router.ts';
 import { loadParser } from '../../router/sql/statement.ts';
 import { startRelease } from '../testing/releases.ts';
 import { TestShards } from '../testing/test-shards.ts';
-import { READ_ALL } from './earlier.sql.ts';
+import { DatanodeSetUp, READ_ALL } from '../compat.ts';
 import { within } from './servers.ts';
-import { DatanodeSetUp } from './set-up.ts';
 import { STAND_IN } from './stand-ins.sql.ts';
 
 const RELEASE = '766d79d2';

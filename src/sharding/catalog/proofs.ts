@@ -7,6 +7,7 @@
 import { hash } from 'node:crypto';
 import type { Backend } from '../../router/servers/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
+import { BARE_PID, IS_IN_TABLE, REPLACE_SECRET, SECRETS } from './compat.ts';
 
 /**
  * The beginning of the coordinator's statements that have such rights, which a client's statement
@@ -47,31 +48,6 @@ begin
 end $$;
 revoke all on function pg_catalog.pgxc_read_secret from public;`;
 
-/** Whether the database has the objects of earlier.sql.ts. */
-export const SERVES_EARLIER = "(to_regclass('pg_catalog.pgxc_secret') is not null)";
-
-/**
- * The valid secrets, beginning with the current one. That of an earlier release is valid only for the
- * connections that were open when it was replaced: its coordinators check a connection's proof only once.
- */
-export const SECRETS = `select pgxc_read_secret() as secret union all select secret from pgxc_former_secret
-  where replaced > (select backend_start from pg_stat_get_activity(pg_backend_pid()))`;
-const IS_IN_TABLE =
-  "exists (select from pg_class where oid = to_regclass('pg_catalog.pgxc_secret') and relkind = 'r')";
-
-/** The table is renamed, so that the snapshots of open transactions see its row. */
-const REPLACE_SECRET = `
-do $$ begin
-  if ${IS_IN_TABLE} then
-    set local lock_timeout = '500ms';
-    drop table if exists pg_catalog.pgxc_former_secret;
-    alter table pg_catalog.pgxc_secret rename to pgxc_former_secret;
-    execute format('alter table pg_catalog.pgxc_former_secret add replaced timestamptz default %L', clock_timestamp());
-  end if;
-end $$;
-create table if not exists pg_catalog.pgxc_former_secret (secret text, replaced timestamptz);
-select pgxc_read_secret() is null;`;
-
 /** For each database of a datanode. It is the first part of a superuser's transaction. */
 export const SET_UP_PROOFS = `
 set local allow_system_table_mods = on;
@@ -79,6 +55,7 @@ set local client_min_messages = warning;
 set local search_path = pg_catalog, pg_temp;
 ${SECRET}
 ${REPLACE_SECRET}
+select pgxc_read_secret() is null;
 
 do $$ begin
   if not has_database_privilege('pgorbit_monitor', current_database(), 'connect') then
@@ -94,15 +71,15 @@ begin
 end $$;
 grant execute on function pg_catalog.pgxc_connection_id to public;
 
--- Coordinators of earlier releases name only the process ID. A proof that has lost its validity is an
--- error, because triggers would otherwise stop reporting rows without a word.
+-- A proof that has lost its validity is an error, because triggers would otherwise silently stop
+-- reporting rows.
 create or replace function pg_catalog.pgxc_is_coordinator() returns bool stable security definer
 language plpgsql set search_path = pg_catalog, pg_temp as $$
 declare
   proof text := current_setting('${SETTING}', true);
 begin
   perform from (${SECRETS}) as valid,
-    unnest(array[pgxc_connection_id(), case when ${SERVES_EARLIER} then pg_backend_pid()::text end]) as id
+    unnest(array[pgxc_connection_id(), ${BARE_PID}]) as id
   where encode(sha256(convert_to(id || ' ' || secret, 'UTF8')), 'hex') = proof;
   if not found and proof <> '' and current_query() <> format('set local ${SETTING} = %L; ${CHECK}', proof) then
     raise serialization_failure using message = 'the secret of the coordinators has been replaced', hint = 'Run the transaction again.';
@@ -112,7 +89,7 @@ end $$;`;
 
 interface Secret {
   value: string;
-  /** False if the datanode was set up by an earlier release, which has another secret. */
+  /** False for a secret in a table (IS_IN_TABLE). */
   hasConnectionIds: boolean;
 }
 
@@ -128,7 +105,7 @@ export class Proofs {
 
   /**
    * Returns the statement that presents the proof for the rest of a transaction. It is null if the
-   * datanode's agent is still that of an earlier release.
+   * datanode has no secret, or does not accept the proof.
    * @param backend a session's connection, in a transaction
    */
   async for(node: string, backend: Backend): Promise<string | null> {
@@ -148,7 +125,7 @@ export class Proofs {
         const proof = `set local ${SETTING} = '${hash('sha256', `${id} ${secret.value}`)}'`;
         const [[isValid] = []] = await backend.run(`${proof}; ${CHECK}`);
         if (isValid === 't') {
-          // The secret of an earlier release ends with the upgrade.
+          // A secret in a table is about to be replaced.
           if (secret.hasConnectionIds) this.#proofs.set(backend, proof);
           return proof;
         }

@@ -45,10 +45,7 @@ export interface Relation {
   columns: readonly Column[];
   /** Empty if it is deferrable, because it then does not always identify a row. */
   primaryKey: readonly string[];
-  /**
-   * The columns of its other unique constraints that always identify a row, and the OIDs of `policies`.
-   * Both are missing while the gtm's agent is that of an earlier release.
-   */
+  /** The columns of its other unique constraints that always identify a row, and the OIDs of `policies`. */
   uniqueKeys?: readonly (readonly string[])[];
   policyIds?: readonly string[];
   /** Whether `definition`, `policies` and `checks` are not the real ones (unread.ts). */
@@ -169,7 +166,6 @@ interface Definitions extends Omit<Patch, 'scope'>, Surroundings {
 /** What belongs to no relation and no routine. */
 interface Surroundings {
   operators: [name: string, implementation: string][];
-  /** These are missing while the gtm's agent is that of an earlier release. */
   hasImplicitCode?: boolean;
   ownEqualities?: string[];
   hasCollatedTypes?: boolean;

@@ -4,6 +4,7 @@
  */
 import type { Backend } from '../../router/servers/backend.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
+import { MARK_IN_NAME } from '../catalog/compat.ts';
 import { MAP_SETTING } from '../catalog/datanode.sql.ts';
 
 /** The first key of the advisory lock that marks a session's connections to datanodes. */
@@ -16,10 +17,9 @@ const MARK = 0x70676f73;
 export const marking = (pid: number): string =>
   `select pg_catalog.pg_advisory_unlock_all(), pg_catalog.pg_try_advisory_lock_shared(${MARK}, ${pid})`;
 
-/** The processes, each with its mark. A coordinator of an earlier release puts that into the application_name. */
+/** The processes, each with its mark. */
 const MARKED = `with marked as (
-  select pid, usename, query, wait_event_type, coalesce(objid::pg_catalog.text,
-    pg_catalog.substring(application_name, '^pgorbit session ([0-9]+)$')) as mark
+  select pid, usename, query, wait_event_type, coalesce(objid::pg_catalog.text, ${MARK_IN_NAME}) as mark
   from pg_catalog.pg_stat_activity left join (
     select pid as holder, objid from pg_catalog.pg_locks where classid operator(pg_catalog.=) ${MARK}
       and locktype operator(pg_catalog.=) 'advisory' and objsubid operator(pg_catalog.=) 2

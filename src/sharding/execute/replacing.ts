@@ -1,6 +1,6 @@
 /**
  * A name that DDL gives to a table with another distribution counts as a move of rows. So not even a
- * coordinator that is cut off from the gtm, or is of an earlier release, can misplace a row.
+ * coordinator that is cut off from the gtm can misplace a row.
  */
 import type { Node } from 'libpg-query';
 import type { Relation } from '../catalog/tables.ts';

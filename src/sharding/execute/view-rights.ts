@@ -1,9 +1,9 @@
 /** Reads the tables of a view that has been replaced by its query as the view's owner would. */
-import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
-import { READ_ALL } from '../catalog/earlier.sql.ts';
+import { quoteIdent } from '../../engine/quote.ts';
 import { lookUp } from '../catalog/tables.ts';
 import { FULL_VIEW, READ_FULL_VIEW } from '../catalog/views.sql.ts';
 import { beginIsolated } from '../commit/snapshot.ts';
+import { fromReadAll } from '../compat.ts';
 import { GTM, notSupported, onAll } from '../nodes.ts';
 import type { Part, WithParts } from '../plan/planner.ts';
 import type { Context } from '../session/context.ts';
@@ -45,7 +45,7 @@ export async function withViewRights(
           `${proof}; select case when pg_catalog.to_regclass(name) is not null then name end, pg_catalog.to_regproc('pg_catalog.pgxc_read_all')
           from pg_catalog.concat('${FULL_VIEW}', ${lookUp(table)}) as name`,
         );
-        const query = fullView ? fromFullView(part, fullView) : readAll && forEarlierDatanode(part);
+        const query = fullView ? fromFullView(part, fullView) : readAll && fromReadAll(part);
         if (!query) throw refusal;
         withRights.set(node, query);
       }
@@ -58,16 +58,4 @@ export async function withViewRights(
 function fromFullView({ columns, through }: Part, fullView: string): string {
   const list = columns.map(({ name }) => `(whole).${quoteIdent(name)}`);
   return `${READ_FULL_VIEW} select ${list.join(', ')} from ${fullView}${through!.isOnly ? ' where is_own' : ''}`;
-}
-
-function forEarlierDatanode({ columns, through }: Part): string | null {
-  // The cast to a domain's base type would run the constraints of that type, if it is a domain too.
-  const mayCheck = through!.table.columns.some(
-    ({ name, lostDomain, type }) =>
-      lostDomain && type.includes('.') && columns.some((one) => one.name === name),
-  );
-  if (mayCheck) return null;
-  const list = columns.map(({ name, type }) => `${quoteIdent(name)} ${type}`);
-  return `${READ_ALL} select ${list.length > 0 ? '*' : ''} from pg_catalog.pgxc_read_all(${quoteLiteral(through!.all)})
-    as part(${list.join(', ') || 'nothing pg_catalog.text'})`;
 }
