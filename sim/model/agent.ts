@@ -401,7 +401,7 @@ export class ModelAgent {
     const place = placeOf({
       home: join('/', host),
       volume: spec.storage === 'shared' ? '/volume' : null,
-      isNetwork: world.storage !== null,
+      kind: world.storage === null ? 'shared' : 'network',
       cluster: CLUSTER,
       clusterId: CLUSTER,
       group: world.group,

@@ -9,6 +9,7 @@ import { withBackup } from '../decide/cluster/add-backup.ts';
 import { withDatabase } from '../decide/cluster/add-database.ts';
 import type { Change, Edited } from '../model/change.ts';
 import { isGroupKey, type ClusterSpec } from '../model/spec.ts';
+import { volumesOf } from '../contract/volumes.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { randomUUID } from 'node:crypto';
 import type { ChangeRequest } from './api/calls/change.ts';
@@ -113,8 +114,8 @@ function manifestOf(
  * host creates its own.
  */
 function refuseImages(before: ClusterSpec | null, after: ClusterSpec): void {
-  for (const { name, host, size } of Object.values(after.volumes))
-    if (host === undefined && size !== null && size !== before?.volumes[name]?.size)
+  for (const { name, traits, size } of volumesOf(after))
+    if (traits.isOnMembersMachine && size !== null && size !== before?.volumes[name]?.size)
       throw new PgorbitError(
         'usage',
         `the agents cannot create or grow the image of volume ${name}`,

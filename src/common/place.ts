@@ -1,19 +1,16 @@
 /** Where a member's files are on its host, and which cluster and group the member belongs to. */
 import { join } from 'node:path';
-import type { StorageKind } from '../model/storage.ts';
-import { memberDir, volumeMemberDir } from '../system/home.ts';
+import type { VolumeSpec } from '../model/spec.ts';
+import { VOLUME_TRAITS, type StorageKind } from '../model/storage.ts';
+import { memberDir } from '../system/home.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { socketFolder } from '../system/socket-folder.ts';
 import { readMarker } from '../volume/marker.ts';
 import type { Marker } from '../contract/member-files.ts';
-import { attachmentsDir, memberDirIn } from '../volume/network/attachment.ts';
+import type { MemberId } from '../volume/kind.ts';
+import { VOLUME_KINDS } from '../volume/kinds.ts';
 
-export interface Place {
-  cluster: string;
-  clusterId: string;
-  group: string;
-  member: string;
-  host: string;
+export interface Place extends MemberId {
   /** The home folder, with the log, the socket and small state files. It is never on the volume. */
   homeDir: string;
   /**
@@ -26,42 +23,35 @@ export interface Place {
   logFile: string;
   /** The kind of this member's storage. A standby or a logger has local storage in any group. */
   storage: StorageKind;
+  /** Whether `dir` is inside an attached image. If the image is lost, any access to it may block. */
+  isInImage: boolean;
   /** Returns the name of a member's cgroup. */
   cgroupOf: (member: string) => string;
 }
 
-export interface PlaceInput extends Pick<
-  Place,
-  'cluster' | 'clusterId' | 'group' | 'member' | 'host'
-> {
+export interface PlaceInput extends MemberId {
   /** The path of PGORBIT_HOME, as seen by PostgreSQL's operating-system user. */
   home: string;
   /** The path of the shared volume, as seen by PostgreSQL's user; null on local storage. */
   volume: string | null;
-  /** Whether the volume is on a storage host, so that its path means nothing here. */
-  isNetwork?: boolean;
+  /** The kind of that volume; the default is `shared`. */
+  kind?: VolumeSpec['kind'];
   /** The member's folder on local storage. Null for the default, a folder in homeDir. */
   own?: string | null;
 }
 
 export function placeOf(input: PlaceInput): Place {
-  const { cluster, clusterId, group, member, host, volume } = input;
-  const homeDir = memberDir(input.home, cluster, host, group, member);
-  const storage = volume === null ? 'local' : input.isNetwork === true ? 'network' : 'shared';
-  const dir = {
-    local: input.own ?? join(homeDir, 'storage'),
-    shared: volumeMemberDir(volume ?? '', cluster, group, member),
-    network: memberDirIn(join(attachmentsDir(cluster, clusterId, host), `${group}_${member}`)),
-  }[storage];
+  const { home, volume, kind = 'shared', own, ...id } = input;
+  const { cluster, clusterId, group } = id;
+  const homeDir = memberDir(home, cluster, id.host, group, id.member);
+  const dir =
+    volume === null ? (own ?? join(homeDir, 'storage')) : VOLUME_KINDS[kind].memberDir(volume, id);
   return {
-    cluster,
-    clusterId,
-    group,
-    member,
-    host,
+    ...id,
     homeDir,
     dir,
-    storage,
+    storage: volume === null ? 'local' : kind,
+    isInImage: volume !== null && VOLUME_TRAITS[kind].hasMemberImages,
     dataDir: join(dir, 'data'),
     socketDir: socketFolder(join(homeDir, 'socket')),
     logFile: join(homeDir, 'log', 'postgresql.log'),

@@ -3,6 +3,7 @@ import type { Place } from './place.ts';
 import { deriveSettings, sharingOf, type Capacity } from '../manifest/sizing.ts';
 import type { DerivedSetting } from '../model/report.ts';
 import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
+import { volumeNamed } from '../contract/volumes.ts';
 import { diskSpace } from '../system/disk-space.ts';
 import { usableMemory } from '../system/memory-limit.ts';
 
@@ -22,9 +23,9 @@ export class HostSizing {
     // A volume has its own guards against filling up.
     if (group.memory === undefined && place.storage !== 'local')
       return { derived: [], servers: sharing.servers };
-    // A volume with a size can grow, and one on a storage host can't be measured from here.
-    const volume = place.storage === 'local' ? undefined : spec.volumes[group.volume ?? ''];
-    const bytes = volume?.size ?? (place.storage === 'network' ? 0 : await this.#diskOf(place));
+    // A volume with a size can grow, and a member's image does not show the volume's size.
+    const volume = place.storage === 'local' ? undefined : volumeNamed(spec, group.volume);
+    const bytes = volume?.size ?? (volume?.traits.hasMemberImages ? 0 : await this.#diskOf(place));
     const servers = volume === undefined ? sharing.servers : serversOn(spec, volume.name);
     const disk: Capacity['disk'] = bytes > 0 ? { bytes, servers } : null;
     const derived = deriveSettings(group, sharing, { memory: this.#memory, disk });

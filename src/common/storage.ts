@@ -1,54 +1,36 @@
 /** Determines where a member's data are stored. Pure. */
-import type { ClusterSpec, GroupSpec, MemberSpec, VolumeSpec } from '../model/spec.ts';
-import { storageHostOf, volumeOf } from '../decide/group/on-volume.ts';
+import type { ClusterSpec, GroupSpec, VolumeSpec } from '../model/spec.ts';
+import { volumesOf } from '../contract/volumes.ts';
+import { volumeSpecOf, type Located } from '../decide/group/on-volume.ts';
 import { type Place, placeOf } from './place.ts';
-import { volumeMemberDir } from '../system/home.ts';
 
 /**
- * The path of the group's volume (`volume`), or of the member's own folder (`own`), as in the
- * manifest. If both are null, the data are in PGORBIT_HOME.
+ * Returns the paths of a member's folders and files on its host.
+ * @param openedAt the resolved path of the member's volume; the default is the manifest's path
  */
-export interface Storage {
-  volume: string | null;
-  own: string | null;
-  /** Whether `volume` is a path on a storage host. */
-  isNetwork?: true;
-}
-
-export function storageOf(spec: ClusterSpec, group: GroupSpec, member: MemberSpec): Storage {
-  const volume = spec.volumes[volumeOf(group, member) ?? '']?.path;
-  if (volume === undefined) return { volume: null, own: member.path };
-  if (storageHostOf(spec, group, member) !== undefined)
-    return { volume, own: null, isNetwork: true };
-  return member.volume === null
-    ? { volume, own: null }
-    : { volume: null, own: volumeMemberDir(volume, spec.cluster, group.name, member.name) };
-}
-
-/** Returns the paths of a member's folders and files on its host. */
-export const placeIn = (
+export function placeIn(
   home: string,
   clusterId: string,
   spec: ClusterSpec,
   group: GroupSpec,
-  member: MemberSpec,
-): Place =>
-  placeOf({
-    home,
-    ...storageOf(spec, group, member),
-    cluster: spec.cluster,
-    clusterId,
-    group: group.name,
-    member: member.name,
-    host: member.host,
-  });
+  member: Located,
+  openedAt?: string,
+): Place {
+  const { name, host } = member;
+  const input = { home, cluster: spec.cluster, clusterId, group: group.name, member: name, host };
+  const local = (own: string | null): Place => placeOf({ ...input, volume: null, own });
+  const wanted = group.members[name];
+  const volume = volumeSpecOf(spec, group, member);
+  if (volume === undefined) return local(wanted?.path ?? null);
+  const place = placeOf({ ...input, volume: openedAt ?? volume.path, kind: volume.kind });
+  // A standby shares nothing on a volume of its own, so its storage counts as local.
+  return wanted?.volume == null ? place : local(place.dir);
+}
 
 /** Returns the `path` of every member that has one in the manifest. */
 export function ownFolders(spec: ClusterSpec): string[] {
   return Object.values(spec.groups).flatMap((group) =>
-    Object.values(group.members)
-      .map((member) => member.path)
-      .filter((path) => path !== null),
+    Object.values(group.members).flatMap((member) => member.path ?? []),
   );
 }
 
@@ -63,8 +45,8 @@ export function volumesHere(spec: ClusterSpec, remote: readonly string[]): Volum
       volume: member.volume ?? group.volume,
     })),
   );
-  return Object.values(spec.volumes).filter((volume) => {
-    if (volume.host !== undefined) return !remote.includes(volume.host);
+  return volumesOf(spec).filter((volume) => {
+    if (volume.host !== null) return !remote.includes(volume.host);
     const users = members.filter((member) => member.volume === volume.name);
     return users.length === 0 || users.some((member) => !remote.includes(member.host));
   });

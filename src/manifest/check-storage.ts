@@ -3,20 +3,22 @@
  */
 import { relative } from 'node:path';
 import type { ClusterSpec, GroupSpec, MemberSpec, VolumeSpec } from '../model/spec.ts';
+import { volumeNamed, volumesOf } from '../contract/volumes.ts';
 import { type Problem, inKey, inValue, type Problems } from './problem.ts';
 import { membersOf, type CheckInput, type GroupInput } from './check-input.ts';
 import { suggest } from './words.ts';
 
 export function* checkVolumes({ spec, isValid }: CheckInput): Problems {
   const earlier: VolumeSpec[] = [];
-  for (const volume of Object.values(spec.volumes)) {
+  for (const volume of volumesOf(spec)) {
     const path = ['volumes', volume.name, 'path'];
     if (!isValid(...path)) continue;
     const other = earlier.find(
       (one) => one.path === volume.path && mayBeOn(spec, one, volume.host),
-    )?.name;
+    );
     earlier.push(volume);
-    if (volume.compact && (volume.host !== undefined || !['auto', 'btrfs'].includes(volume.driver)))
+    const mayBeBtrfs = ['auto', 'btrfs'].includes(volume.driver);
+    if (volume.compact && (volume.traits.hasMemberImages || !mayBeBtrfs))
       yield inKey(
         ['volumes', volume.name, 'compact'],
         'only a btrfs volume without `host` can be compacted',
@@ -25,7 +27,7 @@ export function* checkVolumes({ spec, isValid }: CheckInput): Problems {
     if (other !== undefined)
       yield inValue(
         path,
-        `volume \`${other}\` uses the same folder`,
+        `volume \`${other.name}\` uses the same folder`,
         'another folder, or a single volume, which groups may share',
       );
   }
@@ -68,6 +70,7 @@ export function* checkOwnStorage({ spec, group, isValid }: GroupInput): Problems
     const at = ['groups', group.name, 'members', member.name];
     if (!isValid(...at, 'role') || !isValid('groups', group.name, 'storage')) continue;
     if (member.volume !== null && isValid(...at, 'volume')) {
+      const refusal = volumeNamed(spec, member.volume)?.traits.refusals.standby;
       if (member.role !== 'standby')
         yield inKey(
           [...at, 'volume'],
@@ -76,10 +79,10 @@ export function* checkOwnStorage({ spec, group, isValid }: GroupInput): Problems
         );
       else if (!volumes.includes(member.volume))
         yield unknownVolume([...at, 'volume'], member.volume, volumes);
-      else if (spec.volumes[member.volume]?.host !== undefined)
+      else if (refusal !== undefined)
         yield inValue(
           [...at, 'volume'],
-          `volume \`${member.volume}\` has a \`host\`, but a standby keeps its data on its own machine`,
+          `volume \`${member.volume}\` ${refusal}`,
           '`path: FOLDER`, or a volume without `host`',
         );
     }
@@ -117,7 +120,7 @@ export function* checkFolders({ spec, isValid }: CheckInput): Problems {
     const at = [...path, 'path'];
     if (folder === null || host === undefined || !isValid(...at)) continue;
     const overlaps = (other: string): boolean => holds(other, folder) || holds(folder, other);
-    const volume = Object.values(spec.volumes).find(
+    const volume = volumesOf(spec).find(
       (one) => overlaps(one.path) && mayBeOn(spec, one, member.host),
     );
     if (volume !== undefined) {
@@ -142,7 +145,7 @@ export function* checkFolders({ spec, isValid }: CheckInput): Problems {
 }
 
 /** False if the volume's folder is on another machine than the host, as far as addresses tell. */
-function mayBeOn({ hosts }: ClusterSpec, volume: VolumeSpec, host: string | undefined): boolean {
+function mayBeOn({ hosts }: ClusterSpec, volume: VolumeSpec, host: string | null): boolean {
   const [one, other] = [volume.host, host].map((name) => hosts[name ?? '']?.address);
   return one === undefined || other === undefined || machineOf(one) === machineOf(other);
 }
@@ -162,21 +165,18 @@ export function machineOf(address: string): string {
 /** Checks `wal` of groups and members. */
 export function* checkWal({ spec, isValid }: CheckInput): Problems {
   const data = [...membersOf(spec)].flatMap(({ member }) => member.path ?? []);
-  const volumes = Object.values(spec.volumes).map(({ path }) => path);
+  const volumes = volumesOf(spec).map(({ path }) => path);
   for (const group of Object.values(spec.groups))
     for (const member of [undefined, ...Object.values(group.members)]) {
       const { wal } = member ?? group;
       const at = ['groups', group.name, ...(member ? ['members', member.name] : []), 'wal'];
       if (wal === undefined || !isValid(...at)) continue;
       const around = [...data, ...volumes].find((one) => holds(one, wal));
+      const refusal = volumeNamed(spec, group.volume)?.traits.refusals.wal;
       if (member?.role === 'logger')
         yield inKey(at, 'a logger has nothing but WAL', '`path: FOLDER`');
-      else if (spec.volumes[group.volume ?? '']?.host !== undefined && member?.role !== 'standby')
-        yield inKey(
-          at,
-          "on a network volume, a failover must find the primary's WAL on the storage host",
-          'no `wal`',
-        );
+      else if (refusal !== undefined && member?.role !== 'standby')
+        yield inKey(at, refusal, 'no `wal`');
       else if (around !== undefined)
         yield inValue(at, `${wal} is inside ${around}, which has data`, 'a folder on another disk');
     }

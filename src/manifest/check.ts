@@ -25,6 +25,7 @@ import { firstProblems, type Problem, valueAt, inKey, inValue, type Problems } f
 import { membersOf, type CheckInput, type GroupInput } from './check-input.ts';
 import { suggest } from './words.ts';
 import { isOff } from '../engine/settings.ts';
+import { volumesOf } from '../contract/volumes.ts';
 
 /** Returns the inconsistencies, in no particular order. */
 export function checkConsistency(subject: CheckInput): Problem[] {
@@ -148,9 +149,9 @@ function* checkHosts({ spec, raw, isValid }: CheckInput): Problems {
       );
     else if (!hosts.includes(member.host)) yield noSuchHost(member.host, hosts, [...path, 'host']);
   }
-  for (const { name, host } of Object.values(spec.volumes)) {
+  for (const { name, host } of volumesOf(spec)) {
     const path = ['volumes', name, 'host'];
-    if (host !== undefined && !hosts.includes(host) && isValid(...path))
+    if (host !== null && !hosts.includes(host) && isValid(...path))
       yield noSuchHost(host, hosts, path);
   }
 }

@@ -21,6 +21,7 @@ import { needsRestart } from './restart.ts';
 import type { Declared } from '../model/declared.ts';
 import { formatDuration, formatSize } from './units.ts';
 import { stallTimeoutOf } from '../model/stall.ts';
+import { decodeVolume } from '../contract/volumes.ts';
 import { needsCollector } from '../engine/settings.ts';
 import { logFields, memoryText } from './group-keys.ts';
 import { shareText, sharingOf } from './sizing.ts';
@@ -79,8 +80,8 @@ export function diffSpecs(
     ...pairs(
       before.volumes,
       after.volumes,
-      (v) => [plus('volume', v.name, null, volumeDetail(v))],
-      volumeChanges,
+      (v) => [plus('volume', v.name, null, volumeDetail(decodeVolume(v)))],
+      (b, a) => volumeChanges(decodeVolume(b), decodeVolume(a)),
       (v) => [minus('volume', v.name, null, v.path)],
     ),
     ...pairs(
@@ -235,8 +236,8 @@ function volumeChanges(b: VolumeSpec, a: VolumeSpec): Change[] {
   };
   const changes = [
     ...compare('host', b.host ?? 'none', a.host ?? 'none', {
-      reason: `the data of the members are ${b.host === undefined ? 'in folders, not in images' : `on ${b.host}`}`,
-      instead: `${b.host === undefined ? 'omit `host`' : `restore \`host: ${b.host}\``}; to move the data, set up a standby site on the new volume, and switch over to it`,
+      reason: `the data of the members are ${b.host === null ? 'in folders, not in images' : `on ${b.host}`}`,
+      instead: `${b.host === null ? 'omit `host`' : `restore \`host: ${b.host}\``}; to move the data, set up a standby site on the new volume, and switch over to it`,
     }),
     ...compare('compact', String(b.compact ?? false), String(a.compact ?? false)),
     ...compare('path', b.path, a.path, {
@@ -629,5 +630,5 @@ function fieldsOf(kind: Change['kind'], name: string, group: string | null = nul
 const memberDetail = (m: MemberSpec): string =>
   `${m.role} on ${m.host}${m.port === null ? '' : `, port ${m.port}`}${m.volume === null ? '' : `, volume ${m.volume}`}${m.path === null ? '' : `, ${m.path}`}`;
 const volumeDetail = (v: VolumeSpec): string =>
-  `${v.path}${v.host === undefined ? '' : ` on ${v.host}`}, driver ${v.driver}${v.size === null ? '' : `, ${formatSize(v.size)}`}`;
+  `${v.path}${v.host === null ? '' : ` on ${v.host}`}, driver ${v.driver}${v.size === null ? '' : `, ${formatSize(v.size)}`}`;
 const percent = (share: number): string => `${Number((share * 100).toFixed(4))}%`;

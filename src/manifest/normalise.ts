@@ -22,9 +22,10 @@ import type {
   RouterLimit,
   RouterSettings,
   Storage,
-  VolumeSpec,
+  StoredVolume,
   ClusterSpec,
 } from '../model/spec.ts';
+import { encodeVolume } from '../contract/volumes.ts';
 import { ARCHIVE, BACKUP, ENGINE, GROUP, LOGS, MEMBER, ROUTER, VOLUME } from './defaults.ts';
 import { plainSchedule } from './schedule.ts';
 import { parseCompression, parseDuration, parseRatio, parseSize } from './units.ts';
@@ -135,17 +136,17 @@ function host(name: string, value: unknown): HostSpec {
   };
 }
 
-function volume(name: string, value: unknown, baseDir: string): VolumeSpec {
+function volume(name: string, value: unknown, baseDir: string): StoredVolume {
   const full = mapping(value);
-  const [storedOn, size] = [text(full['host']), text(full['size'])];
-  return {
+  const size = text(full['size']);
+  return encodeVolume({
     name,
-    ...(storedOn !== undefined && { host: storedOn }),
+    host: text(full['host']) ?? null,
     path: resolve(baseDir, text(value) ?? text(full['path']) ?? ''),
     driver: (text(full['driver']) as DriverName | 'auto' | undefined) ?? VOLUME.driver,
     size: size === undefined ? VOLUME.size : parseSize(size),
     ...(full['compact'] === true && { compact: true }),
-  };
+  });
 }
 
 function group(name: string, value: Mapping, onlyHost: string, baseDir: string): GroupSpec {

@@ -3,6 +3,7 @@
  * is applied.
  */
 import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
+import { volumeNamed } from '../contract/volumes.ts';
 import { votersOf } from './check-commit.ts';
 import { machineOf } from './check-storage.ts';
 
@@ -70,14 +71,14 @@ function memberNotes(group: GroupSpec): string[] {
 }
 
 /** Different addresses may belong to one machine, or the folder may be on a cluster file system. */
-function volumeNotes({ hosts, volumes }: ClusterSpec, group: GroupSpec): string[] {
-  const volume = volumes[group.volume ?? ''];
+function volumeNotes(spec: ClusterSpec, group: GroupSpec): string[] {
+  const volume = volumeNamed(spec, group.volume);
   const machines = new Set(
     Object.values(group.members)
       .filter((member) => member.role === 'primary' || member.role === 'replica')
-      .map(({ host }) => machineOf(hosts[host]?.address ?? '')),
+      .map(({ host }) => machineOf(spec.hosts[host]?.address ?? '')),
   );
-  if (volume === undefined || volume.host !== undefined || machines.size < 2) return [];
+  if (!volume?.traits.isOnMembersMachine || machines.size < 2) return [];
   return [
     `the members of group ${group.name} have different addresses, but volume ${volume.name} has no \`host\`: this works only if they are on one machine; otherwise name the storage host, as in \`${volume.name}: { host: NAME, path: ${volume.path} }\``,
   ];

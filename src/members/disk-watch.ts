@@ -69,7 +69,7 @@ export class DiskWatch {
         this.#homeSpace = await machine.diskSpace(place.homeDir).catch(() => null);
       await this.look();
       // An image that is lost would block the thread that opens a file on it.
-      if (place.storage !== 'network' && round % READ_ONLY_ROUNDS === 0)
+      if (!place.isInImage && round % READ_ONLY_ROUNDS === 0)
         this.#noteReadOnly(
           (await machine.isReadOnly(place.dir)) ||
             (this.walFolder !== null && (await machine.isReadOnly(this.walFolder, WAL_FILE))),

@@ -24,6 +24,7 @@ import {
   texts,
   type TypeOf,
 } from './schema.ts';
+import type { VolumeTraits } from './storage.ts';
 
 export type { Account, Accounts } from './accounts.ts';
 
@@ -65,7 +66,8 @@ const hostSpec = object({
 });
 export type HostSpec = TypeOf<typeof hostSpec>;
 
-const volumeSpec = object({
+/** Only contract/volumes.ts tells the kind of a volume from these fields. */
+const storedVolume = object({
   name: text,
   /** The host that stores the volume and exports it. Absent if all members can reach `path`. */
   host: optional(text),
@@ -80,7 +82,13 @@ const volumeSpec = object({
   /** True if a part of each primary is rewritten before each round of reclones. Absent otherwise. */
   compact: optional(boolean),
 });
-export type VolumeSpec = TypeOf<typeof volumeSpec>;
+export type StoredVolume = TypeOf<typeof storedVolume>;
+
+/** A decoded volume. `host` is the storage host, which stores the volume for other hosts. */
+export type VolumeSpec = Omit<StoredVolume, 'host'> & { traits: VolumeTraits } & (
+    | { kind: 'shared'; host: null }
+    | { kind: 'network'; host: string }
+  );
 
 const memberSpec = object({
   name: text,
@@ -402,7 +410,7 @@ export const clusterSpec = object({
   enforceHba: optional(boolean),
   engine: engineSpec,
   hosts: map(hostSpec),
-  volumes: map(volumeSpec),
+  volumes: map(storedVolume),
   groups: map(groupSpec),
 });
 export type ClusterSpec = TypeOf<typeof clusterSpec>;

@@ -1,11 +1,11 @@
 /**
- * How the kinds of storage differ, for decisions. They ask for a property here, never for the name
- * of the kind. The operations on storage are in members/storage.
+ * How the kinds of storage and of volume differ, for decisions. Decisions ask for a property here,
+ * never for the name of the kind. The operations are in members/storage and in volume/kinds.ts.
  */
-import type { GroupSpec, Storage } from './spec.ts';
+import type { GroupSpec, VolumeSpec } from './spec.ts';
 
-/** A member's storage. A group on a network volume has `shared`, which has the same properties. */
-export type StorageKind = Storage | 'network';
+/** A member's storage. A group on a network volume has `shared`, which has the same StorageTraits. */
+export type StorageKind = 'local' | VolumeSpec['kind'];
 
 export interface StorageTraits {
   /** Whether the data of the primary and the replicas belong to the group's volume. */
@@ -21,10 +21,38 @@ export interface StorageTraits {
   rewinds: boolean;
 }
 
+export interface VolumeTraits extends StorageTraits {
+  /**
+   * Whether each member's folder is inside a disk image that the member's host attaches. If not, the
+   * folders lie side by side in the volume's `path`, where an agent can read and clone them.
+   */
+  hasMemberImages: boolean;
+  /** Whether the volume is on the one machine of its members, and is lost with that machine. */
+  isOnMembersMachine: boolean;
+  /** The uses that the kind does not allow, each with the words that its error message needs. */
+  refusals: Partial<Record<'standby' | 'wal' | 'restore' | 'deltaRestore', string>>;
+}
+
+const ON_VOLUME = { onVolume: true, needsLease: false, readsLeftWal: true, rewinds: false };
+
+export const VOLUME_TRAITS: Readonly<Record<VolumeSpec['kind'], VolumeTraits>> = {
+  shared: { ...ON_VOLUME, hasMemberImages: false, isOnMembersMachine: true, refusals: {} },
+  network: {
+    ...ON_VOLUME,
+    hasMemberImages: true,
+    isOnMembersMachine: false,
+    refusals: {
+      standby: 'has a `host`, but a standby keeps its data on its own machine',
+      wal: "on a network volume, a failover must find the primary's WAL on the storage host",
+      restore: "can't be restored onto a network volume",
+      deltaRestore: 'it is on a network volume',
+    },
+  },
+};
+
 const TRAITS: Readonly<Record<StorageKind, StorageTraits>> = {
   local: { onVolume: false, needsLease: true, readsLeftWal: false, rewinds: true },
-  shared: { onVolume: true, needsLease: false, readsLeftWal: true, rewinds: false },
-  network: { onVolume: true, needsLease: false, readsLeftWal: true, rewinds: false },
+  ...VOLUME_TRAITS,
 };
 
 /** The properties of the storage of a group, or of a member's place. */

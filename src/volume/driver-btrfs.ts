@@ -16,7 +16,6 @@ import { isLooseName } from '../system/paths/held.ts';
 
 export const btrfsDriver = (account: Account): Driver => ({
   name: 'btrfs',
-  atomicClone: true,
 
   async makeFolder(path) {
     const made = await onSubvolumes('create', path);

@@ -13,7 +13,6 @@ import { withHeld } from '../system/paths/held.ts';
 
 export const filesDriver = (name: 'reflink' | 'copy', account: Account): Driver => ({
   name,
-  atomicClone: false,
 
   async makeFolder(path) {
     await mkdir(path, { mode: 0o755 });

@@ -12,6 +12,9 @@ export interface CloneOptions {
   marker?: Marker | undefined;
 }
 
+/** The options of a clone that never exists without its marker. */
+export type MarkedClone = CloneOptions & { marker: Marker };
+
 export interface CloneResult {
   /** Bytes that were copied and are therefore not shared with the source. */
   copiedBytes: number;
@@ -25,7 +28,6 @@ export interface CloneResult {
  */
 export interface Driver {
   readonly name: DriverName;
-  readonly atomicClone: boolean;
   /** Creates the folder `path`, whose parent exists. */
   makeFolder(path: string): Promise<void>;
   /**

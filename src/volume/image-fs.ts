@@ -1,10 +1,24 @@
-/**
- * Chooses the file system of an image volume, and checks whether this machine can create it. Pure.
- */
+/** Chooses the file system of an image volume, and checks whether this machine can create it. */
 import type { ErrorReport } from '../system/errors.ts';
 import type { DriverName } from '../model/spec.ts';
 import type { ImageFs } from './image-record.ts';
-import type { VolumeFacts } from './facts.ts';
+import { volumeFacts, type VolumeFacts } from './facts.ts';
+
+export const NEEDS_ROOT: ErrorReport = {
+  code: 'permission',
+  message: 'a volume in an image file needs root, because it uses a loop device',
+  hint: 'run it with sudo, or give the volume a folder on XFS or btrfs',
+};
+
+/** The file system of a new image on this machine, and the reason if it can't be created. */
+export async function imageFsHere(
+  driver: DriverName | 'auto',
+  wanted?: ImageFs,
+): Promise<{ fs: ImageFs; obstacle: ErrorReport | null }> {
+  const facts = await volumeFacts();
+  const fs = wanted ?? chooseImageFs(driver, facts);
+  return { fs, obstacle: imageObstacle(fs, facts) };
+}
 
 /**
  * Prefers btrfs, whose snapshots take the same short time for any amount of data. XFS is used for
@@ -13,23 +27,15 @@ import type { VolumeFacts } from './facts.ts';
 export function chooseImageFs(driver: DriverName | 'auto', facts: VolumeFacts): ImageFs {
   if (driver === 'reflink') return 'xfs';
   if (driver === 'btrfs') return 'btrfs';
-  return facts.btrfsProgs && facts.kernelBtrfs
-    ? 'btrfs'
-    : facts.xfsProgs && facts.kernelXfs
-      ? 'xfs'
-      : 'btrfs';
+  const hasBtrfs = facts.btrfsProgs && facts.kernelBtrfs;
+  return !hasBtrfs && facts.xfsProgs && facts.kernelXfs ? 'xfs' : 'btrfs';
 }
 
 /**
  * Returns the reason why this machine can't create an image volume with this file system, or null.
  */
 export function imageObstacle(fs: ImageFs, facts: VolumeFacts): ErrorReport | null {
-  if (!facts.root)
-    return {
-      code: 'permission',
-      message: 'a volume in an image file needs root, because it uses a loop device',
-      hint: 'run it with sudo, or give the volume a folder on XFS or btrfs',
-    };
+  if (!facts.root) return NEEDS_ROOT;
   if (!facts.loop)
     return {
       code: 'volume-failed',

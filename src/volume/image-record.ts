@@ -29,6 +29,10 @@ export async function readImageRecord(imageFile: string): Promise<ImageRecord | 
   });
 }
 
+/** The record of the default image file of the volume at `path`; null if that volume is no image. */
+export const imageRecordAt = (path: string): Promise<ImageRecord | null> =>
+  readImageRecord(imageFileOf(path));
+
 /** @throws `not-ours` if there is no record. */
 export async function requireImageRecord(imageFile: string): Promise<ImageRecord> {
   const record = await readImageRecord(imageFile);

@@ -17,12 +17,14 @@ import { errnoOf, PgorbitError } from '../system/errors.ts';
 import { complaint, run, which } from './command.ts';
 import { exists, syncFolder, withFile } from '../system/durable.ts';
 import {
+  imageRecordAt,
   readImageRecord,
   recordFile,
   requireImageRecord,
   writeImageRecord,
   type ImageFs,
 } from './image-record.ts';
+import { NEEDS_ROOT } from './image-fs.ts';
 import { attachLoop, detachLoop, loopsOf, mountDevice, mustRun, unmount } from './loop.ts';
 import type { ImageRecord } from '../contract/member-files.ts';
 import { pathOf, withHeld, withOwn } from '../system/paths/held.ts';
@@ -123,6 +125,13 @@ export async function mountImage(imageFile: string): Promise<ImageRecord> {
   }
   await attachAndMount(record);
   return record;
+}
+
+/** Calls mountImage() if the volume at `path` is an image. @returns whether it is one */
+export async function mountIfImage(path: string): Promise<boolean> {
+  const record = await imageRecordAt(path);
+  if (record !== null) await mountImage(record.image);
+  return record !== null;
 }
 
 /**
@@ -331,14 +340,7 @@ async function makeFileSystem(
 }
 
 async function requireRoot(): Promise<void> {
-  if (process.geteuid?.() === 0) return;
-  throw new PgorbitError(
-    'permission',
-    'a volume in an image file needs root, because it uses a loop device',
-    {
-      hint: 'run it with sudo, or give the volume a folder on XFS or btrfs',
-    },
-  );
+  if (process.geteuid?.() !== 0) throw PgorbitError.fromReport(NEEDS_ROOT);
 }
 
 async function requireTools(fs: ImageFs): Promise<void> {

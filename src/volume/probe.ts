@@ -12,7 +12,7 @@ import {
   rm,
   writeFile,
 } from '../system/paths/fs.ts';
-import { errnoOf, hasCode, PgorbitError } from '../system/errors.ts';
+import { errnoOf, hasCode, isFull, PgorbitError } from '../system/errors.ts';
 import type { DriverName } from '../model/spec.ts';
 import { complaint, which } from './command.ts';
 import { fileSystemOf } from './filesystem.ts';
@@ -107,8 +107,7 @@ async function probeReflink(folder: string): Promise<string | null> {
     await copyFile(from, to, constants.COPYFILE_FICLONE_FORCE);
     return (await readFile(to)).equals(bytes) ? null : 'a cloned file came out different';
   } catch (error) {
-    const code = errnoOf(error) ?? '';
-    if (code === 'ENOSPC' || code === 'EDQUOT') throw unwritable(folder, error);
+    if (isFull(error)) throw unwritable(folder, error);
     return 'a file cannot be cloned there';
   } finally {
     for (const file of [from, to]) await rm(file, { force: true });
@@ -149,7 +148,7 @@ function unwritable(path: string, error: unknown): unknown {
       },
     );
   }
-  if (code === 'ENOSPC' || code === 'EDQUOT') {
+  if (isFull(error)) {
     return new PgorbitError('volume-full', `the volume ${path} is full`, {
       hint: '`pgorbit volume grow` or `reclaim`',
       cause: error,

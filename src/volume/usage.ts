@@ -107,23 +107,14 @@ export async function measureFiles({
   const wal: Extents[] = [];
   const next: UsageMemory = new Map();
   const room = { extents: REMEMBERED };
+  const read = (list: FileSeen[]): Promise<Extents[]> => extentsOf(list, memory, next, room);
   for (const list of files) {
-    const ofWal = await extentsOf(list.filter(isWal), memory, next, room);
-    const ofData = await extentsOf(
-      list.filter((file) => !isWal(file)),
-      memory,
-      next,
-      room,
-    );
-    extents.push([...ofData, ...ofWal]);
+    const ofWal = await read(list.filter(isWal));
+    extents.push([...(await read(list.filter((file) => !isWal(file)))), ...ofWal]);
     wal.push(...ofWal);
   }
-  const others = await extentsOf(
-    (await Promise.all(beside.map((dir) => filesOf(dir).catch(() => [])))).flat(),
-    memory,
-    next,
-    room,
-  );
+  const filesBeside = await Promise.all(beside.map((dir) => filesOf(dir).catch(() => [])));
+  const others = await read(filesBeside.flat());
   memories.set(volume, next);
   const logical = extents.map((list) => list.reduce((sum, one) => sum + extentBytes(one), 0));
   const account = accountRanges(extents);

@@ -23,10 +23,6 @@ import { measureTask, ownTablespacesTask, shareWalTask } from './folder-tasks.ts
 import type { UsageMember, VolumeUsage } from './usage.ts';
 import type { ShareWalOptions, ShareWalResult } from './shared/wal-share.ts';
 import type { Marker } from '../contract/member-files.ts';
-
-export type { CloneOptions, CloneResult } from './driver.ts';
-export type { UsageMember, VolumeUsage } from './usage.ts';
-export type { ShareWalOptions, ShareWalResult } from './shared/wal-share.ts';
 import { requireWholeWal } from './wal-disk/marks.ts';
 import { outsideWal, ownWal } from './wal-disk/tasks.ts';
 
@@ -119,7 +115,7 @@ export async function openVolume(
     path: root,
     driver: driver.name,
     why,
-    atomicClone: driver.atomicClone,
+    atomicClone: driver.name === 'btrfs',
     createMember: async (dir, marker) => {
       await buildFolder(driver, await inside(dir), marker, async (temporary) => {
         await driver.makeFolder(temporary);

@@ -11,6 +11,7 @@ import type { ClusterSpec } from '../../model/spec.ts';
 import { hasCode, toReport, type ErrorReport } from '../../system/errors.ts';
 import { checkOwnHost, findOwnPort } from '../checks/own-host.ts';
 import { nodesOf } from '../../model/declared.ts';
+import { volumesOf } from '../../contract/volumes.ts';
 import { refuseAll } from '../../common/checks/machine.ts';
 import { choosePorts, type PortWish } from '../../common/checks/ports.ts';
 import { ADMIN } from '../../common/identity/ca.ts';
@@ -57,8 +58,8 @@ export function hostsToCheck(
     ...newRouterPorts(before, after),
     ...newMonitoringPorts(before, after),
   ];
-  const stores = Object.values(after.volumes).flatMap(({ name, host }) =>
-    host !== undefined &&
+  const stores = volumesOf(after).flatMap(({ name, host }) =>
+    host !== null &&
     (changes.some((change) => change.kind === 'volume' && change.name === name) ||
       newMembers(before, after).some(({ group }) => after.groups[group]?.volume === name))
       ? { host }

@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { readdir, readFile } from '../../system/paths/fs.ts';
 import { usedPorts } from '../../decide/cluster/ports.ts';
-import { volumeOf } from '../../decide/group/on-volume.ts';
+import { volumesOn } from '../../decide/group/on-volume.ts';
 import type { HostCheck } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { adminDir, clusterDir } from '../../system/home.ts';
@@ -19,16 +19,7 @@ export async function checkOwnHost(
   { before, after }: { before: ClusterSpec; after: ClusterSpec },
 ): Promise<HostCheck> {
   const { host, cluster, clusterId } = config;
-  const used = new Set(
-    Object.values(after.groups).flatMap((group) =>
-      Object.values(group.members)
-        .filter((member) => member.host === host)
-        .map((member) => volumeOf(group, member)),
-    ),
-  );
-  const volumes = Object.values(after.volumes).filter((volume) =>
-    volume.host === undefined ? used.has(volume.name) : volume.host === host,
-  );
+  const volumes = volumesOn(after, host);
   return checkMachine({
     home,
     clusterId,
@@ -40,9 +31,9 @@ export async function checkOwnHost(
     running: [host],
     volumes,
     // `pgorbit up` checks and creates images, except those of a storage host.
-    mountedLater: volumes
-      .filter((one) => one.size !== null && one.host === undefined)
-      .map(({ path }) => path),
+    mountedLater: volumes.flatMap(({ path, size, traits }) =>
+      size !== null && traits.isOnMembersMachine ? path : [],
+    ),
   });
 }
 

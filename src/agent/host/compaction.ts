@@ -3,6 +3,7 @@ import { basename, dirname, join } from 'node:path';
 import { formatBytes } from '../../common/units.ts';
 import { compactionObstacle, isRecloneDue } from '../../decide/group/sharing.ts';
 import { SHARING_OBSTACLES } from '../../model/health.ts';
+import { volumeNamed } from '../../contract/volumes.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { volumeMemberDir } from '../../system/home.ts';
 import { reach } from '../../system/reach.ts';
@@ -47,8 +48,8 @@ export async function compactPart(
   const { spec } = agent.view.cluster!.document;
   const record = agent.view.groups.get(group)?.record;
   const name = record && spec.groups[group]?.volume;
-  const volume =
-    name && spec.volumes[name]!.host === undefined ? await agent.volumes.open(name) : null;
+  const wanted = volumeNamed(spec, name);
+  const volume = wanted?.traits.hasMemberImages === false ? await agent.volumes.open(name!) : null;
   if (volume?.driver !== 'btrfs')
     throw new PgorbitError('usage', `group ${group} is not on a btrfs volume of one machine`, {
       hint: 'only those keep overwritten data; omit --compact',

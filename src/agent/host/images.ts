@@ -8,6 +8,7 @@ import type {
   ImageRequest,
   ImageState,
 } from '../../model/images.ts';
+import { volumeNamed } from '../../contract/volumes.ts';
 import { exists } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { agentDir, volumeMemberDir } from '../../system/home.ts';
@@ -96,7 +97,7 @@ export class HostImages {
         'its agent has not heard from a leading agent yet',
       );
     const spec = document.spec.groups[group] ?? document.leaving?.[group];
-    if (spec?.volume == null || document.spec.volumes[spec.volume]?.host !== host)
+    if (spec?.volume == null || volumeNamed(document.spec, spec.volume)?.host !== host)
       throw new PgorbitError('permission', `host ${host} stores no images of group ${group}`);
     const volume = await volumes.open(spec.volume);
     await volumes.requireImages(spec.volume);

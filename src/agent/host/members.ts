@@ -32,10 +32,11 @@ import { clearDrill, drill } from '../../members/postgres/drill.ts';
 import { detachmentFrom } from '../../members/postgres/detachment.ts';
 import { detach } from '../../members/postgres/steps/detach.ts';
 import { ordersInRecord, stopsItsPrimary } from './record-orders.ts';
-import { placeOf, type Place } from '../../common/place.ts';
-import { volumeOf } from '../../decide/group/on-volume.ts';
+import type { Place } from '../../common/place.ts';
+import { placeIn } from '../../common/storage.ts';
+import { volumeOf, volumeSpecOf } from '../../decide/group/on-volume.ts';
 import type { LocalMember } from '../../members/postgres/views/feed.ts';
-import { agentDir, volumeMemberDir } from '../../system/home.ts';
+import { agentDir } from '../../system/home.ts';
 import { ROLES, runDetached, type HostedMember } from './roles.ts';
 import { reach } from '../../system/reach.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
@@ -660,38 +661,20 @@ export class HostMembers {
     group: GroupSpec,
     member: MemberRecord,
   ): Promise<{ place: Place; volume: Volume; storageHost?: StorageHost }> {
-    const { home, host, volumes } = this.#options;
-    const input = {
-      home,
-      cluster: spec.cluster,
-      clusterId,
-      group: group.name,
-      member: member.name,
-      host,
-    };
-    const wanted = group.members[member.name];
+    const { home, host, volumes, clientOf } = this.#options;
+    const placeAt = (path?: string): Place =>
+      placeIn(home, clusterId, spec, group, { ...member, host }, path);
     const name = volumeOf(group, member);
-    const { host: storedOn, path = null } = spec.volumes[name ?? ''] ?? {};
-    if (storedOn !== undefined) {
-      const place = placeOf({ ...input, volume: path, isNetwork: true });
-      const volume = await volumes.openFolder(attachmentsDir(spec.cluster, clusterId, host));
-      return { place, volume, storageHost: storageHostAt(storedOn, this.#options.clientOf) };
+    if (name === null) {
+      const place = placeAt();
+      return { place, volume: await volumes.openFolder(dirname(place.dir)) };
     }
-    if (name !== null) {
-      const volume = await volumes.open(name);
-      if (wanted?.volume == null)
-        return { volume, place: placeOf({ ...input, volume: volume.path }) };
-      return {
-        volume,
-        place: placeOf({
-          ...input,
-          volume: null,
-          own: volumeMemberDir(volume.path, spec.cluster, group.name, member.name),
-        }),
-      };
-    }
-    const place = placeOf({ ...input, volume: null, own: wanted?.path ?? null });
-    return { place, volume: await volumes.openFolder(dirname(place.dir)) };
+    const wanted = volumeSpecOf(spec, group, member);
+    const volume = await (wanted?.traits.hasMemberImages
+      ? volumes.openFolder(attachmentsDir(spec.cluster, clusterId, host))
+      : volumes.open(name));
+    const storage = wanted?.host != null && { storageHost: storageHostAt(wanted.host, clientOf) };
+    return { place: placeAt(volume.path), volume, ...storage };
   }
 
   /**

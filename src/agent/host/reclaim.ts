@@ -12,15 +12,12 @@ import type { GroupRecord } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
 import { minLsn, parseLsn, segmentName } from '../../system/lsn.ts';
+import type { ShareWalResult } from '../../volume/shared/wal-share.ts';
 import type { Needs } from '../needs.ts';
 import { walRootOf } from '../../model/storage.ts';
+import { volumeNamed } from '../../contract/volumes.ts';
 
 export type ReclaimInput = Needs<'view' | 'volumes' | 'account' | 'decider' | 'now'>;
-
-export interface Reclaimed {
-  segments: number;
-  freed: number;
-}
 
 /** @param bytesPerSecond the maximum read rate; null for no limit */
 export async function reclaimWal(
@@ -28,11 +25,11 @@ export async function reclaimWal(
   volumeName: string,
   bytesPerSecond: number | null,
   signal: AbortSignal,
-): Promise<Reclaimed> {
-  const total: Reclaimed = { segments: 0, freed: 0 };
+): Promise<ShareWalResult> {
+  const total = { segments: 0, freed: 0 };
   const document = input.view.cluster?.document;
   // A storage host does not look into its images.
-  if (document?.spec.volumes[volumeName]?.host !== undefined) return total;
+  if (volumeNamed(document?.spec, volumeName)?.traits.hasMemberImages) return total;
   const volume = await input.volumes.open(volumeName);
   for (const { record } of input.view.groups.values()) {
     const group = document?.spec.groups[record.group];

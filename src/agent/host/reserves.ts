@@ -13,7 +13,7 @@ export function keepAgentReserve(life: Lifecycle, agentDir: string): void {
 
 /** The reserve is in the member's folder, and is deleted with it. Volumes have ballast instead. */
 export function keepMemberReserve(life: Lifecycle, place: Place, agentDir: string): void {
-  if (place.storage !== 'network') keepWalReserve(life, place);
+  if (!place.isInImage) keepWalReserve(life, place);
   if (place.storage !== 'local') return;
   const reserve = useReserve(place.dir);
   life.every(EVERY_MS, 'filling the reserve', async () => {

@@ -18,8 +18,8 @@ import { sleep, type Lifecycle } from '../../system/lifecycle.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { openAccount, type Account } from '../../system/account.ts';
 import type { Log } from '../../system/log.ts';
-import { createImage, growImage, mountImage, notAnImage } from '../../volume/image.ts';
-import { imageFileOf, readImageRecord } from '../../volume/image-record.ts';
+import { growImage, notAnImage } from '../../volume/image.ts';
+import { imageFileOf, imageRecordAt } from '../../volume/image-record.ts';
 import {
   ensureBallast,
   judgeSpace,
@@ -37,11 +37,10 @@ import {
 import { openVolume, type Volume } from '../../volume/volume.ts';
 import type { ImageRecord } from '../../contract/member-files.ts';
 import type { VolumeSpec } from '../../model/spec.ts';
+import { volumeNamed } from '../../contract/volumes.ts';
 import type { OsUser } from '../../system/os-user.ts';
 import { checkMounted, type CheckReport } from '../../volume/check.ts';
-import { requireOwnFolder } from '../../volume/network/needs.ts';
-import { volumeFacts } from '../../volume/facts.ts';
-import { chooseImageFs } from '../../volume/image-fs.ts';
+import { VOLUME_KINDS } from '../../volume/kinds.ts';
 import { ADMIN } from '../../common/identity/ca.ts';
 import type { RpcClient } from '../../common/rpc/client.ts';
 
@@ -67,12 +66,7 @@ interface Measured {
   note?: string | null;
 }
 
-interface OnVolume {
-  cluster: string;
-  group: string;
-  member: string;
-  incarnation: number;
-}
+type OnVolume = Record<'cluster' | 'group' | 'member', string> & { incarnation: number };
 
 export interface HostVolumesOptions {
   /** The operating-system account that owns the members' data. */
@@ -111,23 +105,18 @@ export class HostVolumes {
     const spec = this.#specOf(name);
     if (this.#storedElsewhere(name) !== null)
       throw new PgorbitError('usage', `volume ${name} is stored on host ${spec.host}`);
+    const { account } = this.#options;
+    const opener = {
+      postgres: account.user,
+      hasMembers: () => this.#membersOn(name).length > 0,
+      requireImages: () => this.requireImages(name),
+    };
+    const reader = spec.traits.hasMemberImages ? this.#imageReader : account;
     const open =
       this.#open.get(name) ??
-      (async () => {
-        const { path: mountPoint, size, driver, host } = spec;
-        const imageFile = imageFileOf(mountPoint);
-        if (host !== undefined) await requireOwnFolder(mountPoint, this.#options.account.user);
-        if (await this.#hasImage(mountPoint)) await mountImage(imageFile);
-        else if (host !== undefined && this.#membersOn(name).length > 0)
-          await this.requireImages(name);
-        else if (host !== undefined && size !== null) {
-          // The command line creates only the images of its own machine.
-          const fs = chooseImageFs(driver, await volumeFacts());
-          await createImage({ imageFile, mountPoint, size, fs });
-        } else await mkdir(mountPoint, { recursive: true, mode: 0o755 });
-        const account = host === undefined ? this.#options.account : this.#imageReader;
-        return openVolume(mountPoint, driver, account);
-      })();
+      VOLUME_KINDS[spec.kind]
+        .prepare(spec, opener)
+        .then(() => openVolume(spec.path, spec.driver, reader));
     this.#open.set(name, open);
     // Forget a failed attempt, so that the next call tries again.
     open.catch(() => this.#open.delete(name));
@@ -155,14 +144,14 @@ export class HostVolumes {
   }
 
   #specOf(name: string): VolumeSpec {
-    const spec = this.#options.view.cluster?.document.spec.volumes[name];
+    const spec = volumeNamed(this.#options.view.cluster?.document.spec, name);
     if (spec !== undefined) return spec;
     throw new PgorbitError('no-such-volume', `the manifest has no volume ${name}`);
   }
 
   /** The storage host of a network volume, unless that is this host. */
   #storedElsewhere(name: string): string | null {
-    const { host = null } = this.#specOf(name);
+    const { host } = this.#specOf(name);
     return host === this.#options.host ? null : host;
   }
 
@@ -173,7 +162,7 @@ export class HostVolumes {
   /** @throws `not-ours` unless the volume is an image, and the errors of growImage() */
   async grow(name: string, size: number): Promise<ImageRecord> {
     const { path } = await this.open(name);
-    if (!(await this.#hasImage(path))) throw notAnImage(path);
+    if ((await imageRecordAt(path)) === null) throw notAnImage(path);
     const record = await growImage(imageFileOf(path), size);
     this.#measured.delete(name);
     return record;
@@ -186,14 +175,6 @@ export class HostVolumes {
   async openFolder(path: string): Promise<Volume> {
     await mkdir(path, { recursive: true, mode: 0o755 });
     return openVolume(path, 'copy', this.#options.account);
-  }
-
-  /**
-   * Whether the volume is an image that pgorbit created. Only such a volume has ballast, because
-   * nothing else uses its file system.
-   */
-  async #hasImage(path: string): Promise<boolean> {
-    return (await readImageRecord(imageFileOf(path))) !== null;
   }
 
   /** Measures a volume. Concurrent calls share one measurement. */
@@ -238,7 +219,7 @@ export class HostVolumes {
   async #measure(name: string, itemizes = false): Promise<VolumeStatus> {
     const elsewhere = this.#storedElsewhere(name);
     if (elsewhere !== null) return (await this.#fetch(elsewhere, name, true, MEASURE_MS))!;
-    const { host } = this.#specOf(name);
+    const { host, traits } = this.#specOf(name);
     const volume = await this.open(name);
     const started = this.#options.now();
     const written = this.written(name);
@@ -248,7 +229,7 @@ export class HostVolumes {
       dir: volumeMemberDir(volume.path, cluster, group, member),
     }));
     // The waste of btrfs is what remains when everything else is known.
-    const mayWaste = volume.driver === 'btrfs' && host === undefined;
+    const mayWaste = volume.driver === 'btrfs' && !traits.hasMemberImages;
     const beside = itemizes || mayWaste ? await foldersBeside(folders.map(({ dir }) => dir)) : [];
     const usage = await volume.usage(folders, beside);
     const facts = await readSpace(volume.path);
@@ -268,7 +249,7 @@ export class HostVolumes {
       name,
       driver: volume.driver,
       why: volume.why,
-      ...(host !== undefined && { host }),
+      ...(host !== null && { host }),
       path: volume.path,
       bytes: { total: usage.total, free: usage.free, shared: usage.shared, logical: usage.logical },
       members: usage.members.map(({ name: member, exclusive, logical }, i) => ({
@@ -373,7 +354,7 @@ export class HostVolumes {
 
   async #growAsWanted(name: string): Promise<void> {
     const { path, size } = this.#specOf(name);
-    const image = await readImageRecord(imageFileOf(path));
+    const image = await imageRecordAt(path);
     if (image?.state === 'ready' && size !== null && size > image.size) await this.grow(name, size);
   }
 
@@ -383,7 +364,8 @@ export class HostVolumes {
     const space = await readSpace(volume.path);
     const { level, sentence } = judgeSpace(space);
     if (level === 'critical' && space.ballast > 0) await releaseBallast(volume.path);
-    else if (level === 'ok' && space.ballast === 0 && (await this.#hasImage(volume.path)))
+    // Only an image that pgorbit has created gets ballast, because nothing else uses its file system.
+    else if (level === 'ok' && space.ballast === 0 && (await imageRecordAt(volume.path)) !== null)
       await ensureBallast(volume.path);
     const last = this.#measured.get(name);
     if (last !== undefined) {

@@ -34,6 +34,7 @@ import { withoutLostMachines, type Machines } from '../../decide/group/lost-mach
 import type { ReportRequest } from '../../contract/reports.ts';
 import { archiversOf } from '../../contract/repositories.ts';
 import { MOST_REPOSITORIES } from '../../model/backups.ts';
+import { volumeNamed } from '../../contract/volumes.ts';
 
 /** The number of attempts to write an operation into a record that changes concurrently. */
 const TRIES = 5;
@@ -459,7 +460,7 @@ export class Decider {
     if (stopping.length === 0) return {};
     const voters = this.#options.voters?.() ?? [];
     const staying = voters.filter((host) => this.hears(host) && !stopping.includes(host));
-    const losesStorage = stopping.includes(spec.volumes[group.volume ?? '']?.host ?? '');
+    const losesStorage = stopping.includes(volumeNamed(spec, group.volume)?.host ?? '');
     return 2 * staying.length > voters.length && !losesStorage ? { stopping } : {};
   }
 

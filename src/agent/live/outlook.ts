@@ -9,6 +9,7 @@ import type { AgentStatus, RouterStatus } from '../../model/api.ts';
 import type { Outlook, Risk } from '../../model/live.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { traitsOf } from '../../model/storage.ts';
+import { volumeNamed } from '../../contract/volumes.ts';
 import { isLoopback } from '../../system/addresses.ts';
 import { isWeakened } from './trouble.ts';
 
@@ -26,7 +27,7 @@ export interface Surroundings {
 export function outlookOf(context: Context, around: Surroundings): Outlook {
   const { record, spec } = context;
   const { cluster, agents, routers } = around;
-  const storage = cluster.volumes[spec.volume ?? '']?.host;
+  const storage = volumeNamed(cluster, spec.volume)?.host;
   const parts = [...Object.values(record.members), ...routers];
   const used = new Set([storage, ...parts.map(({ host }) => host)]);
   const machines = machinesOf(around);
@@ -47,7 +48,7 @@ export function outlookOf(context: Context, around: Surroundings): Outlook {
 
 /** For each host, all hosts on its machine: they have one address, or members on one local volume. */
 export function machinesOf({ cluster, ipOf }: Surroundings): Map<string, string[]> {
-  const { hosts, volumes, groups } = cluster;
+  const { hosts, groups } = cluster;
   const byAddress = new Map<string, string[]>();
   for (const { name, address } of Object.values(hosts)) {
     const ip = ipOf(address);
@@ -55,7 +56,7 @@ export function machinesOf({ cluster, ipOf }: Surroundings): Map<string, string[
     byAddress.set(key, [...(byAddress.get(key) ?? []), name]);
   }
   const byVolume = Object.values(groups)
-    .filter(({ volume }) => volume !== null && volumes[volume]?.host === undefined)
+    .filter(({ volume }) => volumeNamed(cluster, volume)?.traits.isOnMembersMachine)
     .map(({ members }) =>
       Object.values(members).flatMap(({ role, host }) =>
         role === 'primary' || role === 'replica' ? host : [],
@@ -98,7 +99,7 @@ export function risksOfLosing(
   hosts: readonly string[],
 ): Risk[] {
   const { record, spec } = context;
-  const storage = cluster.volumes[spec.volume ?? '']?.host;
+  const storage = volumeNamed(cluster, spec.volume)?.host;
   if (record.primary === null || !takesWrites(context)) return ['no-primary'];
   const { needsLease, readsLeftWal } = traitsOf(spec);
   const left = Object.values(record.members)
@@ -122,7 +123,7 @@ export function risksOfLosing(
   const routing = routers.filter(({ pid }) => pid !== null);
   const needsAgents = losesPrimary || (needsLease && spec.withoutMajority === 'stop');
   return [
-    ...when(storage !== undefined && hosts.includes(storage), 'storage'),
+    ...when(storage != null && hosts.includes(storage), 'storage'),
     ...when(losesPrimary && successor === undefined, 'no-successor'),
     ...(losesPrimary ? holdsBack(context) : []),
     ...when(

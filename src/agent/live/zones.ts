@@ -12,6 +12,7 @@ import type { Risk } from '../../model/live.ts';
 import type { HostSpec } from '../../model/spec.ts';
 import { traitsOf } from '../../model/storage.ts';
 import type { ZoneOutlook, ZoneRisk } from '../../model/zones.ts';
+import { volumeNamed } from '../../contract/volumes.ts';
 import { acknowledges, machinesOf, risksOfLosing, type Surroundings } from './outlook.ts';
 import { isWeakened } from './trouble.ts';
 
@@ -115,9 +116,9 @@ function awaitedIn(context: Context, { agents, routers }: Surroundings): string[
 function keepsCommits(context: Context, around: Surroundings, lost: readonly string[]): boolean {
   const { record, spec } = context;
   if (risksOfLosing(context, around, lost).some((risk) => OF_DATA.has(risk))) return false;
-  if (around.cluster.volumes[spec.volume ?? '']?.host !== undefined) return true;
+  if (volumeNamed(around.cluster, spec.volume)?.traits.isOnMembersMachine === false) return true;
   if (!lost.includes(context.member(record.primary!).host)) return true;
-  // A volume without a storage host is on the primary's machine.
+  // Any other volume is on the primary's machine.
   if (traitsOf(spec).onVolume) return false;
   const left = Object.values(record.members).filter(
     ({ name, host, role }) =>

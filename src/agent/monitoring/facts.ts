@@ -1,7 +1,7 @@
 /** Collects what this host knows, when Prometheus scrapes it. It asks no other host. */
 import { expiryOf } from '../../common/identity/validity.ts';
 import { RELEASE } from '../../contract/release.ts';
-import { storageHostOf, volumeOf } from '../../decide/group/on-volume.ts';
+import { volumeOf, volumesOn } from '../../decide/group/on-volume.ts';
 import type { MemberReport } from '../../model/report.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import type { AgentFacts, GroupFacts, MetricFacts } from '../../monitoring/metrics/facts.ts';
@@ -91,17 +91,11 @@ function agentFacts(agent: Sources): AgentFacts {
 
 /** The volumes that this host stores, or on which its members have their folders. */
 function volumesHere(agent: Sources): { name: string; path: string }[] {
-  const { host } = agent.config;
-  const used = new Set(
-    groupsOf(agent).flatMap(({ spec, record }) =>
-      Object.values(record.members).flatMap((one) =>
-        one.host === host ? volumeOf(spec, one) : [],
-      ),
-    ),
-  );
-  return Object.values(specOf(agent)?.volumes ?? {}).filter((volume) =>
-    volume.host === undefined ? used.has(volume.name) : volume.host === host,
-  );
+  const spec = specOf(agent);
+  const { config, view } = agent;
+  return spec
+    ? volumesOn(spec, config.host, ({ name }) => view.groups.get(name)?.record.members ?? {})
+    : [];
 }
 
 /**
@@ -115,8 +109,7 @@ function foldersHere(agent: Sources): Map<string, string> {
     const spec = cluster?.groups[place.group];
     const record = agent.view.groups.get(place.group)?.record.members[place.member];
     if (spec === undefined || record === undefined) return false;
-    if (volumeOf(spec, record) === null) return true;
-    return storageHostOf(cluster!, spec, record) !== undefined && running.has(keyOf(place));
+    return volumeOf(spec, record) === null || (place.isInImage && running.has(keyOf(place)));
   });
   return new Map(own.map((place) => [keyOf(place), place.dir]));
 }

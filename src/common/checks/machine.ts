@@ -10,17 +10,16 @@ import { postgresOsUser, requireUserName } from '../../system/os-user.ts';
 import { PgorbitError, toReport, type ErrorReport, hasCode } from '../../system/errors.ts';
 import type { HostCheck } from '../../model/api.ts';
 import type { ClusterSpec, VolumeSpec } from '../../model/spec.ts';
-import { storageHostOf, volumeOf } from '../../decide/group/on-volume.ts';
-import { volumeFacts } from '../../volume/facts.ts';
+import { volumeOf, volumeSpecOf } from '../../decide/group/on-volume.ts';
 import { isMounted, requireRoom } from '../../volume/image.ts';
-import { imageFileOf, readImageRecord } from '../../volume/image-record.ts';
+import { imageRecordAt } from '../../volume/image-record.ts';
 import { refuseUndeclarable } from '../../engine/declared/check-build.ts';
 import { readOwnMarker } from '../../volume/marker.ts';
 import { judgeSpace, readSpace } from '../../volume/space.ts';
 import { openVolume } from '../../volume/volume.ts';
 import { refuseBadSettings } from '../../engine/refused-settings.ts';
 import { nearestFolder } from '../../system/nearest-folder.ts';
-import { chooseImageFs, imageObstacle } from '../../volume/image-fs.ts';
+import { imageFsHere } from '../../volume/image-fs.ts';
 import { refuseLockouts } from './lockout.ts';
 import { judgeMemory, memoryFacts } from './memory.ts';
 import { placeIn } from '../storage.ts';
@@ -30,8 +29,7 @@ import {
   newMonitoringPorts,
   newRouterPorts,
 } from '../../decide/cluster/ports.ts';
-import { volumeMemberDir } from '../../system/home.ts';
-import { obstacleTo, requireOwnFolder, type Side } from '../../volume/network/needs.ts';
+import { VOLUME_KINDS } from '../../volume/kinds.ts';
 import { newNotifyFiles } from '../../decide/notify/targets.ts';
 import { changedProxies } from '../../decide/cluster/routers.ts';
 import { faultOf, findPgBouncer, requirePgBouncer } from '../../engine/pgbouncer.ts';
@@ -184,11 +182,6 @@ async function requireFree(what: string, address: string, port: number): Promise
   if (!(await isPortFree(address, port))) throw inUse(what, address, port);
 }
 
-async function refuseObstacle(side: Side): Promise<void> {
-  const obstacle = await obstacleTo(side);
-  if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
-}
-
 async function checkMember(
   input: CheckInput,
   member: { group: string; member: string; host: string; address: string; port: number | null },
@@ -199,13 +192,13 @@ async function checkMember(
   const group = after.groups[member.group];
   const wanted = group?.members[member.member];
   if (group === undefined || wanted === undefined) return;
-  // The storage host checks the member's folder.
-  if (storageHostOf(after, group, wanted) !== undefined) return refuseObstacle('attach');
-  const { dir } = placeIn(home, clusterId ?? '', after, group, wanted);
   // A new cluster has no id yet, so any existing marker file belongs to another cluster.
-  await readOwnMarker(dir, { clusterId: clusterId ?? '', group: group.name, member: wanted.name });
+  const place = placeIn(home, clusterId ?? '', after, group, wanted);
+  const volume = volumeSpecOf(after, group, wanted);
   // The free space of volumes is checked by checkVolume().
-  if (volumeOf(group, wanted) !== null) return;
+  if (volume !== undefined) return VOLUME_KINDS[volume.kind].checkMember(volume.path, place);
+  const { dir } = place;
+  await readOwnMarker(dir, place);
   const there = await nearestFolder(dir);
   const { level } = judgeSpace(await readSpace(there));
   if (level !== 'refuse' && level !== 'critical') return;
@@ -225,26 +218,19 @@ async function checkVolume(
     const spec = after.groups[group]!;
     return volumeOf(spec, spec.members[member]!) === volume.name;
   });
-  if (volume.host !== undefined) {
-    await refuseObstacle('export');
-    await requireOwnFolder(volume.path, await postgresOsUser());
-    for (const { group, member } of added) {
-      const dir = volumeMemberDir(volume.path, after.cluster, group, member);
-      await readOwnMarker(dir, { clusterId: clusterId ?? '', group, member });
-    }
-  }
+  const owner = { cluster: after.cluster, clusterId: clusterId ?? '' };
+  const members = added.map((one) => ({ ...one, ...owner }));
+  await VOLUME_KINDS[volume.kind].checkStore?.(volume.path, members);
   if (mountedLater.includes(volume.path)) {
-    const image = await readImageRecord(imageFileOf(volume.path));
+    const image = await imageRecordAt(volume.path);
     // An image volume that an earlier `up` has mounted can be checked already.
     if (image === null || !(await isMounted(image))) return;
   }
   const there = await nearestFolder(volume.path);
   if (volume.size !== null && there !== volume.path) {
-    const facts = await volumeFacts();
-    const obstacle = imageObstacle(chooseImageFs(volume.driver, facts), facts);
+    const { obstacle } = await imageFsHere(volume.driver);
     if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
-    if ((await readImageRecord(imageFileOf(volume.path))) === null)
-      await requireRoom(there, volume.size);
+    if ((await imageRecordAt(volume.path)) === null) await requireRoom(there, volume.size);
     return;
   }
   const opened = await openVolume(there, volume.driver, await postgresAccount());

@@ -1,5 +1,5 @@
 /** `pgorbit restore --manifest`: restores into the cluster that a manifest describes. */
-import { storageOf } from '../../common/storage.ts';
+import { volumeSpecOf } from '../../decide/group/on-volume.ts';
 import { textOf } from '../../backup/restore/target.ts';
 import { setEntry, setSetting, writtenAt } from '../../manifest/edit.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
@@ -84,14 +84,11 @@ async function refuseUnfit({ env }: Control, spec: ClusterSpec): Promise<void> {
   for (const group of Object.values(spec.groups)) {
     const primary = primaryIn(group);
     const { address } = spec.hosts[primary.host]!;
-    if (storageOf(spec, group, primary).isNetwork)
-      throw new PgorbitError(
-        'usage',
-        `group ${group.name} can't be restored onto a network volume`,
-        {
-          hint: 'restore it with `storage: local`; or create the cluster with `pgorbit up`, and copy the data from a `restore --as` with pg_dump',
-        },
-      );
+    const refusal = volumeSpecOf(spec, group, primary)?.traits.refusals.restore;
+    if (refusal !== undefined)
+      throw new PgorbitError('usage', `group ${group.name} ${refusal}`, {
+        hint: 'restore it with `storage: local`; or create the cluster with `pgorbit up`, and copy the data from a `restore --as` with pg_dump',
+      });
     if (!isOwn(address))
       throw new PgorbitError(
         'host-unreachable',

@@ -3,12 +3,11 @@ import { dirname, join } from 'node:path';
 import { statfs } from '../../system/paths/fs.ts';
 import { demoManifest } from '../../manifest/demo.ts';
 import type { ImageFs } from '../../volume/image-record.ts';
-import { volumeFacts } from '../../volume/facts.ts';
 import { chooseDriver } from '../../volume/probe.ts';
 import { isPackaged } from '../../system/home.ts';
 import { nearestFolder } from '../../system/nearest-folder.ts';
 import type { ManifestInput } from './manifest.ts';
-import { chooseImageFs, demoSize, imageObstacle } from '../../volume/image-fs.ts';
+import { demoSize, imageFsHere } from '../../volume/image-fs.ts';
 
 export const DEMO = 'demo';
 
@@ -37,9 +36,7 @@ export async function chooseDemoVolume(home: string): Promise<DemoVolume> {
   const parent = await nearestFolder(dirname(path));
   const here = await chooseDriver(parent, 'auto');
   if (here.driver !== 'copy') return { path, image: null, why: `a folder, because ${here.why}` };
-  const facts = await volumeFacts();
-  const fs = chooseImageFs('auto', facts);
-  const obstacle = imageObstacle(fs, facts);
+  const { fs, obstacle } = await imageFsHere('auto');
   const space = await statfs(parent);
   const size = demoSize(space.bavail * space.bsize);
   if (obstacle === null && size !== null) {

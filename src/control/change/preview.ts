@@ -11,6 +11,7 @@ import { shownField } from '../../model/conceal.ts';
 import type { DerivedSetting } from '../../model/report.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../../model/spec.ts';
 import { walRootOf } from '../../model/storage.ts';
+import { volumeNamed } from '../../contract/volumes.ts';
 import { same } from '../../system/same.ts';
 import type { Plan } from '../plan/change.ts';
 
@@ -81,9 +82,8 @@ async function derivedIn(
     const { host, role, path } = member;
     if (remote.includes(host))
       return group.memory === undefined ? [] : unmeasured(group, sharingOf(spec, host));
-    const volume = spec.volumes[(role === 'standby' ? member.volume : group.volume) ?? ''];
-    const shared = volume !== undefined && role !== 'standby' ? 'shared' : 'local';
-    const storage = volume?.host === undefined ? shared : 'network';
+    const volume = volumeNamed(spec, role === 'standby' ? member.volume : group.volume);
+    const storage = volume === undefined || role === 'standby' ? 'local' : volume.kind;
     const wal = walRootOf(group, member.name);
     const dir = volume?.path ?? path ?? home;
     const { derived, servers } = await sizing.of(spec, group, { host, storage, dir });

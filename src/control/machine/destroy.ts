@@ -18,6 +18,7 @@ import { routersDir } from '../../members/router/runner.ts';
 import { feedFolder } from '../../topology/lines.ts';
 import { errnoOf, PgorbitError, toReport } from '../../system/errors.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
+import { volumesOf } from '../../contract/volumes.ts';
 import { adminDir, clusterDir, enginesDir, hostDir, manifestFile } from '../../system/home.ts';
 import { destroyImage } from '../../volume/image.ts';
 import { imageFileOf, readImageRecord } from '../../volume/image-record.ts';
@@ -135,7 +136,7 @@ export async function destroyCluster(control: Control, cluster: string): Promise
   await clearScratch(home, await postgresAccount());
   const volumes = [
     ...new Set([
-      ...Object.values(spec?.volumes ?? {})
+      ...volumesOf(spec)
         .filter(({ host }) => !file.remote.some((agent) => agent.host === host))
         .map((volume) => volume.path),
       ...made.images.map((image) => image.path),
@@ -166,8 +167,8 @@ export async function destroyCluster(control: Control, cluster: string): Promise
     );
   for (const folder of [...volumes, ...own.map((one) => dirname(one))]) await sweep(folder);
   // A storage host's agent creates its image itself, or has got it from an earlier machine.
-  const stored = Object.values(spec?.volumes ?? {})
-    .filter(({ host, size, path }) => host !== undefined && size !== null && volumes.includes(path))
+  const stored = volumesOf(spec)
+    .filter(({ host, size, path }) => host !== null && size !== null && volumes.includes(path))
     .filter(({ path }) => !made.images.some((image) => image.path === path))
     .map(({ path }) => ({ path, file: imageFileOf(path) }));
   for (const image of [...made.images, ...stored]) {

@@ -10,8 +10,9 @@ import {
 } from '../../common/process/launch.ts';
 import { s3VariablesOfAgent } from '../../backup/s3/environment.ts';
 import type { AgentConfig } from '../../contract/home.ts';
-import { volumeOf } from '../../decide/group/on-volume.ts';
+import { volumeSpecOf } from '../../decide/group/on-volume.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
+import { volumesOf } from '../../contract/volumes.ts';
 import { writeDurably } from '../../system/durable.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { agentDir } from '../../system/home.ts';
@@ -148,16 +149,15 @@ function foldersOf(
   for (const group of Object.values(spec?.groups ?? {})) {
     const members = Object.values(group.members).filter((member) => member.host === host);
     for (const member of members) {
-      const volume = spec?.volumes[volumeOf(group, member) ?? ''];
+      const volume = volumeSpecOf(spec, group, member);
       const path = volume?.path ?? member.path;
-      if (path !== null && volume?.host === undefined) needs.add(path);
+      if (path !== null && !volume?.traits.hasMemberImages) needs.add(path);
     }
     for (const { archive } of repositoriesOf(group))
       if (archive.to.startsWith('/') && (archive.hosts?.includes(host) ?? members.length > 0))
         wants.add(archive.to);
   }
-  for (const volume of Object.values(spec?.volumes ?? {}))
-    if (volume.host === host) needs.add(volume.path);
+  for (const volume of volumesOf(spec)) if (volume.host === host) needs.add(volume.path);
   return { needs: [...needs], wants: [...wants] };
 }
 

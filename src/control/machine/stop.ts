@@ -17,6 +17,7 @@ import { withLock } from '../change/lock.ts';
 import { dismiss } from '../hosts/remote-hosts.ts';
 import { placeIn } from '../../common/storage.ts';
 import { CONTROL_HOSTS } from '../../model/agents.ts';
+import { volumesOf } from '../../contract/volumes.ts';
 import type { ClusterFile } from '../../contract/home.ts';
 import { refuseOnFormerHost } from './whole-cluster.ts';
 import { ATTACHMENTS, attachmentsDir, memberDirIn } from '../../volume/network/attachment.ts';
@@ -297,8 +298,8 @@ async function killDisplaced(
 ): Promise<void> {
   for (const group of Object.values(spec.groups))
     for (const member of Object.values(group.members)) {
-      const { dir, cgroupOf, storage } = placeIn(home, file.clusterId, spec, group, member);
-      if (storage === 'network' || !file.agents.some(({ host }) => host === member.host)) continue;
+      const { dir, cgroupOf, isInImage } = placeIn(home, file.clusterId, spec, group, member);
+      if (isInImage || !file.agents.some(({ host }) => host === member.host)) continue;
       const cgroup = await findCgroup(cgroupOf(member.name));
       if (!(await cgroup?.pids())?.some((pid) => runsProgram(pid, 'postgres'))) continue;
       if ((await readMarker(dir).catch(() => null)) !== null) continue;
@@ -347,20 +348,15 @@ async function dataDirs(
   file: OwnHosts,
   spec: ClusterSpec | null,
 ): Promise<string[]> {
-  const dirs = (
-    await Promise.all(
-      Object.values(spec?.volumes ?? {})
-        .filter(({ host }) => host === undefined)
-        .map((volume) => memberDirs(volume.path, file.cluster)),
-    )
-  ).flat();
+  const shared = volumesOf(spec).filter(({ traits }) => !traits.hasMemberImages);
+  const dirs = (await Promise.all(shared.map(({ path }) => memberDirs(path, file.cluster)))).flat();
   const local = (await Promise.all((spec === null ? [] : ownFolders(spec)).map(ownDirs))).flat();
-  for (const { host } of file.agents) {
-    const members = join(clusterDir(control.home, file.cluster), host, 'members');
-    for (const group of await names(members))
-      for (const member of await names(join(members, group)))
-        local.push(join(members, group, member, 'storage'));
-  }
+  for (const { host } of file.agents)
+    for (const member of await memberDirs(
+      join(clusterDir(control.home, file.cluster), host),
+      'members',
+    ))
+      local.push(join(member, 'storage'));
   return [...dirs, ...local].map((dir) => join(dir, 'data'));
 }
 
@@ -378,12 +374,8 @@ export async function ownDirs(folder: string): Promise<string[]> {
 
 export async function memberDirs(volume: string, cluster: string): Promise<string[]> {
   const top = join(volume, cluster);
-  const groups = await names(top);
-  return (
-    await Promise.all(
-      groups.map(async (group) =>
-        (await names(join(top, group))).map((member) => join(top, group, member)),
-      ),
-    )
-  ).flat();
+  const dirs: string[] = [];
+  for (const group of await names(top))
+    dirs.push(...(await names(join(top, group))).map((member) => join(top, group, member)));
+  return dirs;
 }

@@ -3,12 +3,12 @@ import { postgresAccount } from '../../system/account.ts';
 import { isDeepStrictEqual } from 'node:util';
 import { lstat, mkdir } from '../../system/paths/fs.ts';
 import type { ClusterSpec, VolumeSpec } from '../../model/spec.ts';
-import { volumeFacts } from '../../volume/facts.ts';
 import { createImage, growImage, notAnImage } from '../../volume/image.ts';
 import { imageFileOf, type ImageFs, readImageRecord } from '../../volume/image-record.ts';
 import { checkImage, checkMounted, type CheckReport } from '../../volume/check.ts';
 import { openVolume } from '../../volume/volume.ts';
 import type { VolumeStatus } from '../../model/api.ts';
+import { volumesOf } from '../../contract/volumes.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { type Cluster, withCluster } from '../../common/client/cluster.ts';
 import { runOperation } from '../operate/operate.ts';
@@ -16,7 +16,7 @@ import { formatBytes } from '../../common/units.ts';
 import { readMade, writeMade } from '../../common/client/admin.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import type { DemoVolume } from '../change/demo.ts';
-import { chooseImageFs, imageObstacle } from '../../volume/image-fs.ts';
+import { imageFsHere } from '../../volume/image-fs.ts';
 import { volumesHere } from '../../common/storage.ts';
 import type { ImageRecord } from '../../contract/member-files.ts';
 import { requireRelease } from '../../contract/release.ts';
@@ -44,7 +44,7 @@ export async function noteVolumes(
   // An image that could not be created must not outlast its place in the manifest.
   for (const image of made.images)
     if (
-      Object.values(spec.volumes).some(({ path }) => path === image.path) ||
+      volumesOf(spec).some(({ path }) => path === image.path) ||
       (await readImageRecord(image.file)) !== null
     )
       images.push(image);
@@ -57,7 +57,7 @@ export async function noteVolumes(
     } else if (demo?.path === volume.path && demo.image !== null)
       images.push({ path: volume.path, ...demo.image });
     else if (volume.size !== null) {
-      const fs = chooseImageFs(volume.driver, await volumeFacts());
+      const { fs } = await imageFsHere(volume.driver);
       images.push({ path: volume.path, file: imageFileOf(volume.path), size: volume.size, fs });
     } else if (!folders.includes(volume.path) && (await isAbsent(volume.path)))
       folders.push(volume.path);
@@ -77,11 +77,7 @@ export async function makeVolumes(
 ): Promise<void> {
   const { images, folders } = await readMade(control.home, cluster);
   // Their disk may not be mounted yet. The storage host's agent knows whether they had data.
-  const inUse = new Set(
-    Object.values(before?.volumes ?? {}).flatMap(({ host, path }) =>
-      host === undefined ? [] : path,
-    ),
-  );
+  const inUse = new Set(volumesOf(before).flatMap(({ host, path }) => (host === null ? [] : path)));
   for (const { path, file, size, fs } of images) {
     if (inUse.has(path) && (await readImageRecord(file)) === null) continue;
     const record = await createImage({
@@ -110,9 +106,7 @@ export async function createVolume(
   { progress, signal }: Control,
   wanted: { mountPoint: string; imageFile: string; size: number; fs: ImageFs | undefined },
 ): Promise<ImageRecord> {
-  const facts = await volumeFacts();
-  const fs = wanted.fs ?? chooseImageFs('auto', facts);
-  const obstacle = imageObstacle(fs, facts);
+  const { fs, obstacle } = await imageFsHere('auto', wanted.fs);
   if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
   const { mountPoint, imageFile, size } = wanted;
   progress.step(`make ${imageFile} (${formatBytes(size)}, ${fs}) and mount it on ${mountPoint}`);
@@ -253,7 +247,7 @@ export async function growVolume(
   progress.step(`grow ${image ?? path} to ${formatBytes(size)}`);
   const record = await (async () => {
     if (image !== null) return growImage(image, size);
-    if (stored?.host === undefined) throw notAnImage(path);
+    if (stored?.host == null) throw notAnImage(path);
     const { host, name: volume } = stored;
     const options = { timeoutMs: MEASURE_MS, signal };
     return withCluster(control, (cluster) =>
@@ -271,7 +265,7 @@ export async function checkVolumes(
 ): Promise<({ path: string } & CheckReport)[]> {
   const volumes =
     path === undefined
-      ? await volumesOf(control)
+      ? await readVolumes(control)
       : [((await findImage(path)) === null ? await storedAt(control, path) : null) ?? { path }];
   const reports: ({ path: string } & CheckReport)[] = [];
   for (const volume of volumes) {
@@ -286,15 +280,10 @@ async function checkVolume(
   control: Control,
   { name, host, path }: Pick<VolumeSpec, 'path'> & Partial<VolumeSpec>,
 ): Promise<CheckReport> {
-  const { timeoutMs = CHECK_MS, signal } = control;
-  if (name !== undefined && host !== undefined)
+  const options = { timeoutMs: control.timeoutMs ?? CHECK_MS, signal: control.signal };
+  if (name !== undefined && host != null)
     return withCluster(control, (cluster) =>
-      cluster.callHost(
-        host,
-        'POST /v1/stored-volume/check',
-        { volume: name },
-        { timeoutMs, signal },
-      ),
+      cluster.callHost(host, 'POST /v1/stored-volume/check', { volume: name }, options),
     );
   const image = await findImage(path);
   return image === null
@@ -302,16 +291,16 @@ async function checkVolume(
     : checkImage(image);
 }
 
-const volumesOf = (control: Control): Promise<VolumeSpec[]> =>
-  withCluster(control, async (cluster) => Object.values((await cluster.document()).spec.volumes));
+const readVolumes = (control: Control): Promise<VolumeSpec[]> =>
+  withCluster(control, async (cluster) => volumesOf((await cluster.document()).spec));
 
-/** The network volume with this path, if a cluster answers that has one. */
+/** The volume that a storage host has at this path, if a cluster answers that has one. */
 async function storedAt(control: Control, path: string): Promise<VolumeSpec | undefined> {
-  const volumes = await volumesOf(control).catch((error: unknown) => {
+  const volumes = await readVolumes(control).catch((error: unknown) => {
     if (error instanceof PgorbitError) return [];
     throw error;
   });
-  const found = volumes.filter((volume) => volume.host !== undefined && volume.path === path);
+  const found = volumes.filter((volume) => volume.host !== null && volume.path === path);
   if (found.length > 1)
     throw new PgorbitError('usage', `${found.map(({ host }) => host).join(' and ')} have ${path}`, {
       hint: 'run the command on the storage host that you mean',

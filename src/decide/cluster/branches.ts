@@ -3,7 +3,7 @@ import type { BranchOrigin } from '../../model/branch.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { storageHostOf, volumeOf } from '../group/on-volume.ts';
+import { volumeSpecOf } from '../group/on-volume.ts';
 import { chooseMember, groupAmong } from './names.ts';
 import { archiversOf } from '../../contract/repositories.ts';
 
@@ -48,10 +48,8 @@ export function placeBranch(
   const { name, record, members } = groupAmong(among, undefined);
   const group = spec.groups[name]!;
   const primary = record.members[record.primary ?? ''] ?? members[0]!;
-  const mayClone =
-    wanted.at === null &&
-    volumeOf(group, primary) !== null &&
-    storageHostOf(spec, group, primary) === undefined;
+  const volume = volumeSpecOf(spec, group, primary);
+  const mayClone = wanted.at === null && volume?.traits.hasMemberImages === false;
   const archiver = archiversOf(record).find(({ to }) => to === group.archive?.to) ?? record.archive;
   return {
     group: name,

@@ -1,6 +1,7 @@
 /** Which members live on a host. Pure. */
 import type { StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
+import { volumesOf } from '../../contract/volumes.ts';
 import { PgorbitError } from '../../system/errors.ts';
 
 /**
@@ -51,8 +52,8 @@ export function refuseHostWithMembers(
 }
 
 /** Throws `unsafe` if the host stores a network volume. */
-export function refuseStorageHost({ volumes }: ClusterSpec, host: string): void {
-  const stored = Object.values(volumes).find((volume) => volume.host === host);
+export function refuseStorageHost(spec: ClusterSpec, host: string): void {
+  const stored = volumesOf(spec).find((volume) => volume.host === host);
   if (stored !== undefined)
     throw new PgorbitError('unsafe', `host ${host} stores volume ${stored.name}`, {
       hint: `if its machine is lost, mount its disks at ${stored.path} on another one, and run \`pgorbit host replace ${host}\`; if the disks are lost too, promote a standby or restore a backup`,

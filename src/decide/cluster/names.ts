@@ -2,6 +2,7 @@
 import { PgorbitError } from '../../system/errors.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
 import type { GroupStatus } from '../../model/api.ts';
+import { volumesOf } from '../../contract/volumes.ts';
 
 /**
  * The first of `n1`, `n2`, … that no member of any group has, so that `--member` stays unambiguous.
@@ -34,13 +35,12 @@ export function nextHost(
   const here = [...Object.values(group.members).map((member) => member.host), ...added];
   const count = (hosts: readonly string[], name: string): number =>
     hosts.filter((host) => host === name).length;
-  const stores = (name: string): boolean =>
-    Object.values(spec.volumes).some(({ host }) => host === name);
+  const storageHosts = new Set(volumesOf(spec).map(({ host }) => host));
   const ranked = Object.keys(spec.hosts)
     .map((name, order) => ({
       name,
       order,
-      onlyStores: Number(stores(name) && !everywhere.includes(name)),
+      onlyStores: Number(storageHosts.has(name) && !everywhere.includes(name)),
       here: count(here, name),
       everywhere: count(everywhere, name),
     }))

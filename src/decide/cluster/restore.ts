@@ -1,6 +1,7 @@
 /** Which groups can be restored in place, and which changes the kept data rule out. Pure. */
 import type { StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
+import { volumeNamed } from '../../contract/volumes.ts';
 import { PgorbitError } from '../../system/errors.ts';
 
 /** @returns null if the group can be restored in place */
@@ -23,12 +24,11 @@ export function whyNotInPlace(
 
 /** @returns null if a restore in place may overwrite the group's data */
 export function whyNoDelta(spec: ClusterSpec, name: string): PgorbitError | null {
-  const volume = spec.groups[name]?.volume;
-  return volume == null || spec.volumes[volume]?.host == null
-    ? null
-    : new PgorbitError('unsafe', `--delta can't restore group ${name}: it is on a network volume`, {
-        hint: 'omit --delta; `pgorbit volume grow` makes room for the restored data',
-      });
+  const refusal = volumeNamed(spec, spec.groups[name]?.volume)?.traits.refusals.deltaRestore;
+  if (refusal === undefined) return null;
+  return new PgorbitError('unsafe', `--delta can't restore group ${name}: ${refusal}`, {
+    hint: 'omit --delta; `pgorbit volume grow` makes room for the restored data',
+  });
 }
 
 /** @returns null if the groups can be upgraded to another major version */

@@ -2,7 +2,7 @@
 import type { Copy, CopyStart } from '../../backup/copy/copy.ts';
 import type { BranchFile } from '../../contract/copies.ts';
 import type { Marker } from '../../contract/member-files.ts';
-import { storageHostOf, volumeOf } from '../../decide/group/on-volume.ts';
+import { volumeSpecOf } from '../../decide/group/on-volume.ts';
 import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
 import type { BranchData } from '../../model/branch.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
@@ -94,14 +94,14 @@ async function cloningVolume(
   member: MemberRecord,
 ): Promise<BranchFile['volume']> {
   const { id, spec } = context.documents().document;
-  const name = volumeOf(group, member);
+  const wanted = volumeSpecOf(spec, group, member);
   // The images of a network volume belong to members: their exports are what a failover fences.
-  if (name === null || storageHostOf(spec, group, member) !== undefined) return null;
-  const dir = volumeMemberDir(spec.volumes[name]!.path, spec.cluster, group.name, member.name);
+  if (wanted === undefined || wanted.traits.hasMemberImages) return null;
+  const dir = volumeMemberDir(wanted.path, spec.cluster, group.name, member.name);
   const marker = await readMarker(dir);
   if (marker?.clusterId !== id || marker.member !== member.name) return null;
-  const volume = await context.openVolume(name);
-  return canClone(volume) ? { name, path: volume.path } : null;
+  const volume = await context.openVolume(wanted.name);
+  return canClone(volume) ? { name: wanted.name, path: volume.path } : null;
 }
 
 async function serverOf(

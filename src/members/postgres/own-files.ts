@@ -31,7 +31,7 @@ export function ownSettings(
   const settings = configurationOf({
     major: orders.engine.major,
     member: place.member,
-    driver: place.storage === 'network' ? 'image' : environment.volume.driver,
+    driver: place.isInImage ? 'image' : environment.volume.driver,
     hasWalDisk: walRootOf(orders.spec, place.member) !== null,
     settings: orders.spec.settings,
     derived,

@@ -11,7 +11,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { lockedError } from '../../volume/lock.ts';
 import { folderOfLeftover } from '../../volume/member-folder.ts';
 import { judgeSpace, type SpaceFacts } from '../../volume/space.ts';
-import type { CloneOptions } from '../../volume/volume.ts';
+import type { MarkedClone } from '../../volume/driver.ts';
 import type { MemberEnvironment, Orders } from '../orders.ts';
 import { holdingOf, type Place } from '../../common/place.ts';
 import type { Marker } from '../../contract/member-files.ts';
@@ -94,9 +94,9 @@ export abstract class Folders {
 
   async usage(signal: AbortSignal): Promise<DiskUsage | null> {
     const { machine, account } = this.environment;
-    const { dataDir, homeDir, logFile, storage } = this.place;
+    const { dataDir, homeDir, logFile, isInImage } = this.place;
     // An image that is lost would block the threads that read it.
-    if (storage === 'network') return null;
+    if (isInImage) return null;
     const asides = (await this.asides()).map((suffix) =>
       relative(dataDir, join(this.pathOf(suffix), 'data')),
     );
@@ -175,15 +175,11 @@ export abstract class Folders {
 
   async beginPrepared(_suffix: string): Promise<void> {}
 
-  async clonePrepared(suffix: string, options: CloneOptions & { marker: Marker }): Promise<void> {
+  async clonePrepared(suffix: string, options: MarkedClone): Promise<void> {
     await this.environment.volume.cloneMember(this.place.dir, this.pathOf(suffix), options);
   }
 
-  async copyReplaced(
-    number: number,
-    suffix: string,
-    options: CloneOptions & { marker: Marker },
-  ): Promise<void> {
+  async copyReplaced(number: number, suffix: string, options: MarkedClone): Promise<void> {
     const { volume, machine, account } = this.environment;
     const [kept, dir] = [await this.#dataBefore(number), this.pathOf(suffix)];
     const folders = { dataDir: join(kept, 'data'), logs: [], asides: [] };
@@ -253,8 +249,8 @@ export abstract class Folders {
 
   followerDisks(): MemberDisks[] {
     const { others, volume } = this.environment;
-    const { storage } = this.place;
-    const copies = storage === 'local' || (storage === 'shared' && volume.driver === 'copy');
+    const { storage, isInImage } = this.place;
+    const copies = storage === 'local' || (!isInImage && volume.driver === 'copy');
     if (!copies) return [];
     return (others?.() ?? []).flatMap((one) =>
       one.role === 'logger' ? [] : (disksInUse(one) ?? []),

@@ -18,7 +18,7 @@ import { stallTimeoutOf } from '../../model/stall.ts';
 import { hasCode, PgorbitError, toReport, type ErrorReport } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { attachmentOf, memberDirIn } from '../../volume/network/attachment.ts';
-import type { CloneOptions } from '../../volume/volume.ts';
+import type { MarkedClone } from '../../volume/driver.ts';
 import {
   ASIDE,
   Folders,
@@ -365,18 +365,11 @@ export class NetworkStorage extends Folders implements MemberStorage {
     return this.#prepared.create(suffix, null);
   }
 
-  override clonePrepared(
-    suffix: string,
-    options: CloneOptions & { marker: Marker },
-  ): Promise<void> {
+  override clonePrepared(suffix: string, options: MarkedClone): Promise<void> {
     return this.#prepared.clone('', suffix, options);
   }
 
-  override copyReplaced(
-    number: number,
-    suffix: string,
-    options: CloneOptions & { marker: Marker },
-  ): Promise<void> {
+  override copyReplaced(number: number, suffix: string, options: MarkedClone): Promise<void> {
     return this.#prepared.copy(`${REPLACED}${number}`, suffix, options);
   }
 

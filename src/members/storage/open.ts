@@ -1,4 +1,4 @@
-/** A new kind of storage needs a row here and one in model/storage.ts. */
+/** What a member does with each kind of storage. */
 import type { StorageKind } from '../../model/storage.ts';
 import type { Folders } from './folders.ts';
 import { LocalStorage } from './local.ts';

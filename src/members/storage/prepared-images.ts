@@ -4,11 +4,10 @@
  * them, and the switch only renames two images.
  */
 import { basename, dirname, join } from 'node:path';
-import type { Marker } from '../../contract/member-files.ts';
 import type { ImageExport, ImageOrder, ImageState } from '../../model/images.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { attachmentOf, memberDirIn } from '../../volume/network/attachment.ts';
-import type { CloneOptions } from '../../volume/volume.ts';
+import type { MarkedClone } from '../../volume/driver.ts';
 import type { Place } from '../../common/place.ts';
 import { ASIDE, PREPARED, type StorageEnvironment } from './folders.ts';
 import { type Disk, requireRoom } from '../../model/space.ts';
@@ -48,11 +47,7 @@ export class PreparedImages {
   }
 
   /** Creates an image as a clone of the member's image `from`, and gives it the marker. */
-  async clone(
-    from: string,
-    suffix: string,
-    { marker, signal }: CloneOptions & { marker: Marker },
-  ): Promise<void> {
+  async clone(from: string, suffix: string, { marker, signal }: MarkedClone): Promise<void> {
     const { machine, volume, account } = this.#environment;
     const dir = this.dirOf(suffix);
     await this.create(suffix, from, signal);
@@ -67,11 +62,7 @@ export class PreparedImages {
   }
 
   /** Fills a new image with the data of one that is set aside, and leaves that as it is. */
-  async copy(
-    from: string,
-    suffix: string,
-    options: CloneOptions & { marker: Marker },
-  ): Promise<void> {
+  async copy(from: string, suffix: string, options: MarkedClone): Promise<void> {
     const { volume } = this.#environment;
     const dir = this.dirOf(suffix);
     const { clones, space } = await this.#images.look();

@@ -7,7 +7,7 @@ import type { LeftWal, Successor } from '../../engine/left-wal.ts';
 import type { DiskSpace, DiskUsage } from '../../model/disk.ts';
 import type { Endpoint, MemberRecord } from '../../model/record.ts';
 import type { KeptFolder } from '../../model/restore.ts';
-import type { CloneOptions } from '../../volume/volume.ts';
+import type { MarkedClone } from '../../volume/driver.ts';
 import type { Marker } from '../../contract/member-files.ts';
 import type { MemberProblem } from '../../model/report.ts';
 import type { EventDraft } from '../../system/event.ts';
@@ -105,13 +105,9 @@ export interface MemberStorage {
   /** Makes it possible to create that folder with `environment.volume`. */
   beginPrepared(suffix: string): Promise<void>;
   /** Creates that folder as a clone of the member's, instead. */
-  clonePrepared(suffix: string, options: CloneOptions & { marker: Marker }): Promise<void>;
+  clonePrepared(suffix: string, options: MarkedClone): Promise<void>;
   /** Creates that folder as a copy of replaced data, instead. @throws `volume-full` */
-  copyReplaced(
-    number: number,
-    suffix: string,
-    options: CloneOptions & { marker: Marker },
-  ): Promise<void>;
+  copyReplaced(number: number, suffix: string, options: MarkedClone): Promise<void>;
   restoreDisks(): Promise<RestoreDisks>;
   /** Those of the members that get a full copy of the data after a restore in place. */
   followerDisks(): MemberDisks[];

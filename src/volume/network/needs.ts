@@ -12,7 +12,7 @@ const PROGRAMS = {
   attach: { nbdfuse: 'libnbd-bin', losetup: 'mount', unshare: 'util-linux' },
 };
 
-export type Side = keyof typeof PROGRAMS;
+type Side = keyof typeof PROGRAMS;
 
 /** In earlier versions, the filter `cow` needs gigabytes of memory for a large image. */
 const OLDEST_NBDKIT = '1.32';
@@ -59,12 +59,17 @@ async function nbdkitTooOld(what: string): Promise<ErrorReport | null> {
   };
 }
 
+/** Throws the result of obstacleTo(). */
+export async function refuseObstacleTo(side: Side): Promise<void> {
+  const obstacle = await obstacleTo(side);
+  if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
+}
+
 const able = new Set<Side>();
 
-/** Throws the result of obstacleTo(). A success is remembered, because failovers wait for this. */
+/** Like refuseObstacleTo(), but a success is remembered, because failovers wait for this. */
 export async function requireMeansTo(side: Side): Promise<void> {
-  const obstacle = able.has(side) ? null : await obstacleTo(side);
-  if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
+  if (!able.has(side)) await refuseObstacleTo(side);
   able.add(side);
 }
 

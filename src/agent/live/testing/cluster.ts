@@ -1,7 +1,7 @@
 /** A group with its hosts, for the tests of what may fail. */
 import { Scene } from '../../../decide/group/testing/build.ts';
 import type { Outlook } from '../../../model/live.ts';
-import type { VolumeSpec } from '../../../model/spec.ts';
+import type { StoredVolume } from '../../../model/spec.ts';
 import { outlookOf, type Surroundings } from '../outlook.ts';
 
 export type Kind = 'quorum' | 'async' | 'volume' | 'network';
@@ -10,7 +10,7 @@ export type Kind = 'quorum' | 'async' | 'volume' | 'network';
 export class Cluster extends Scene {
   readonly agents: Surroundings['agents'][number][] = [];
   readonly hosts: Surroundings['cluster']['hosts'] = {};
-  readonly volumes: Record<string, VolumeSpec> = {};
+  readonly volumes: Record<string, StoredVolume> = {};
   routers: Surroundings['routers'] = [];
 
   constructor(kind: Kind, size = 3) {

@@ -3,7 +3,7 @@ import { isAbsolute } from 'node:path';
 import { stat } from '../../../system/paths/fs.ts';
 import { checkMachine } from '../../../common/checks/machine.ts';
 import { placeIn, volumesHere } from '../../../common/storage.ts';
-import { volumeOf } from '../../../decide/group/on-volume.ts';
+import { volumeSpecOf } from '../../../decide/group/on-volume.ts';
 import { describeBuild } from '../../../engine/builds/describe.ts';
 import { judgeBuild } from '../../../engine/builds/judge.ts';
 import { questionOf, readNeeds } from '../../../engine/builds/needs.ts';
@@ -54,11 +54,11 @@ async function checkRoom(
   const disks = new Map<unknown, { at: string; space: SpaceFacts; of: string[]; bytes: number }>();
   const filled = new Set<string>();
   for (const member of Object.values(group.members)) {
-    const volume = spec.volumes[volumeOf(group, member) ?? ''];
+    const volume = volumeSpecOf(spec, group, member);
     if (!hosts.includes(volume?.host ?? member.host)) continue;
     const folder = await nearestFolder(volume?.path ?? placeIn(home, '', spec, group, member).dir);
     const size = folder === volume?.path ? null : (volume?.size ?? null);
-    const key = size === null ? (await stat(folder)).dev : volume;
+    const key = size === null ? (await stat(folder)).dev : volume!.name;
     const disk = disks.get(key) ?? {
       at: size === null ? folder : volume!.path,
       space: size === null ? await readSpace(folder) : { total: size, free: size, ballast: 0 },
