@@ -1,6 +1,6 @@
 /**
  * Whose history each timeline is. Before a cluster stores anything of a timeline, it records that in
- * timelines/. So a timeline without a record was written by somebody else, or by an earlier release.
+ * timelines/. So a timeline without a record was written by somebody else, or before the first record.
  */
 import { TIMELINE_ORIGIN, type TimelineOrigin } from '../contract/backups.ts';
 import { decodeText } from '../contract/format.ts';

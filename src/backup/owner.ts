@@ -20,7 +20,7 @@ export interface Writer {
   history: () => Promise<TimelineHistory>;
 }
 
-/** Null if only earlier releases have written to the folder. */
+/** Null if no cluster has claimed the folder. */
 export async function readOwner(system: SystemFolder): Promise<Owner | null> {
   const text = await system.store.get(system.key(FILE));
   return text === null ? null : decodeText(OWNER, text, system.path(FILE));

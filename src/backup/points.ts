@@ -1,6 +1,6 @@
 /**
  * The restore points that the archiver has seen, one small file each, so that they can be listed
- * without reading the WAL. Earlier releases have recorded none.
+ * without reading the WAL.
  */
 import { RESTORE_POINT, type StoredPoint } from '../contract/backups.ts';
 import { decodeText } from '../contract/format.ts';

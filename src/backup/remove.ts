@@ -29,7 +29,7 @@ import {
   type Pruning,
 } from './prune.ts';
 import type { SystemFolder } from './repository.ts';
-import { hasRivals, refusePruningRivals } from './rivals.ts';
+import { hasRivals, refusePruningRivals } from './compat.ts';
 import type { Held } from './store.ts';
 import { isFormer } from './succession.ts';
 import { afterRemoval, REMOVAL } from './lock.ts';

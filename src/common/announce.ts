@@ -70,7 +70,7 @@ export class Announcement {
       if (canceledBy !== null)
         this.#cancel.abort(new PgorbitError('operation-failed', `canceled by ${canceledBy}`));
     } catch {
-      // No agent leads at the moment, or it is of an earlier release.
+      // No agent leads at the moment, or it lacks the call.
     }
   }
 }

@@ -9,8 +9,8 @@ import { PgorbitError } from '../system/errors.ts';
 import type { CasResult, Leadership, StateStore, Versioned } from './store.ts';
 import { PendingRequests } from './pending-requests.ts';
 import { CLOCK, type Clock } from '../system/clock.ts';
+import { asInquiryReply } from './compat.ts';
 import type { RecoveryStatus } from './core/raft.ts';
-import { inquiryOf } from './core/recovery.ts';
 import type { Conf, Message } from './core/types.ts';
 import { Driver, type Timing } from './driver.ts';
 import { LeaderRequests } from './leader-requests.ts';
@@ -446,18 +446,9 @@ export class RaftStore implements StateStore {
     if (message.kind === 'ask') this.#serve(from, message.id, message.ask);
   }
 
-  /** An agent of an older release answers no inquiry, but its pre-vote says nearly as much. */
   #step(message: Message): void {
     if (message.type === 'pre-vote' && this.recovery() !== null)
-      this.#driver!.receive({
-        ...message,
-        type: 'inquiry-reply',
-        term: message.term - 1,
-        context: inquiryOf(this.#options.run),
-        voters: [],
-        lost: false,
-        vouches: false,
-      });
+      this.#driver!.receive(asInquiryReply(message, this.#options.run));
     this.#driver!.receive(message);
   }
 

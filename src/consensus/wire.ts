@@ -1,7 +1,7 @@
 /**
  * The messages that agents exchange for the consensus: JSON in an envelope with a version.
  * wire.test.ts pins the shape of each version by a hash, so that any change needs a new
- * version. A message carries the version that introduced it, so that older agents can read it.
+ * version. A message carries the version that introduced it, so that every agent that knows it reads it.
  */
 import * as z from 'zod';
 import type { Message } from './core/types.ts';

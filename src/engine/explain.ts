@@ -1,5 +1,5 @@
 /** Finds in a server's log why it failed to start, and which of its processes crashed. */
-import { FORMER_TEXTS } from '../model/error.ts';
+import { FORMER_TEXTS } from '../model/compat.ts';
 import { BAD_DATA } from '../model/repair.ts';
 import type { ErrorReport } from '../system/errors.ts';
 

@@ -3,6 +3,7 @@ import { basename, dirname, join } from 'node:path';
 import { readdir, stat } from '../system/paths/fs.ts';
 import { PgorbitError } from '../system/errors.ts';
 import type { BuildSource } from '../model/build.ts';
+import { FIRST_LAYOUTS } from '../model/compat.ts';
 import type { EngineSpec } from '../model/spec.ts';
 import { embeddedPackage, embeddedSource, installEmbedded } from './embedded.ts';
 import { NEWEST, NEWEST_BY_DEFAULT, OLDEST, SUPPORTED } from '../model/versions.ts';
@@ -190,16 +191,15 @@ async function engineAsChosen({ major, bin, source }: Chosen, home: string): Pro
  * installed version up to 18, and the embedded one only if no other fits. If the manifest specifies
  * a version, it must match. Throws `engine-missing` with the places that were searched and a command
  * that installs PostgreSQL. For existing data, use engineOfCluster() of builds/chosen.ts.
- * @param earlier the build that was found before; or that the first release, which knew fewer layouts,
- * has found one
+ * @param earlier the build that was found before; `unrecorded` if it is not known which one that was
  */
 export async function findEngine(
   spec: EngineSpec,
   home: string,
-  earlier?: Chosen | 'as-first-release',
+  earlier?: Chosen | 'unrecorded',
 ): Promise<Engine> {
   if (spec.bin === null && typeof earlier === 'object') return engineAsChosen(earlier, home);
-  const layouts = earlier === undefined ? SEARCHED : (['debian', 'path'] as const);
+  const layouts = earlier === undefined ? SEARCHED : FIRST_LAYOUTS;
   if (spec.needsCitus) return engineWithCitus(spec, layouts, home);
   if (spec.bin !== null) return engineInFolder(spec.bin, spec.version);
   if (spec.version !== null)

@@ -223,7 +223,7 @@ const groupStatus = object({
   state: oneOf('healthy', 'degraded', 'down'),
   /** Why the group is not healthy and what is being done about it; "" if it is healthy. */
   reason: text,
-  /** Older agents leave it out: read it with groupReasons(). */
+  /** Read it with groupReasons(). */
   reasons: optional(described(list(healthReason), 'from which state and reason follow')),
   engine: textOrNull,
   /** A description of the running operation, or null. */
@@ -306,7 +306,7 @@ const volumeStatus = object({
       name: text,
       exclusive: number,
       logical: number,
-      /** Of the data that were measured. Older agents leave it out. */
+      /** Of the data that were measured. */
       incarnation: optional(number),
     }),
   ),
@@ -333,7 +333,7 @@ export const statusDocument = object({
   adoption: optional(described(adoptionStatus, 'for a cluster that follows a foreign server')),
   agents: list(agentStatus),
   groups: list(groupStatus),
-  /** Older agents leave it out: read it with clusterReasons(). */
+  /** Read it with clusterReasons(). */
   reasons: optional(described(list(healthReason), 'those that concern no single group')),
   /** The datanodes whose members are being deleted; absent if there are none. */
   leaving: optional(described(texts, 'the datanodes whose members are being deleted')),

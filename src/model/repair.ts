@@ -1,6 +1,6 @@
 /** What the decider and a member's agent agree on before the member's data are replaced. */
 import type { ErrorCode, ErrorReport } from '../system/errors.ts';
-import { FORMER_TEXTS, reasonOf } from './error.ts';
+import { FORMER_TEXTS, reasonOf } from './compat.ts';
 import type { MemberRecord } from './record.ts';
 import { hasReplaced } from './restore.ts';
 import { disksOf, recloneNeeds, waitForRoom } from './space.ts';

@@ -1,4 +1,5 @@
 /** A primary that runs, but makes no progress. */
+import { UNANSWERED } from './compat.ts';
 import type { MemberProblem } from './report.ts';
 import { flag, number, object, oneOf, type TypeOf } from './schema.ts';
 import type { GroupSpec } from './spec.ts';
@@ -21,19 +22,9 @@ export type Stall = TypeOf<typeof stall>;
 /** How often an agent logs in like a client. Each attempt starts a backend process. */
 export const LOGIN_EVERY_MS = 10_000;
 
-/** Agents of earlier releases have no field `unanswered`, and end the message with these words. */
-export const UNANSWERED = 'does not answer them';
-
-/** Whether new clients wait in vain. A server that refuses them, because it is full, works. */
-export const leavesClientsWaiting = (problems: readonly MemberProblem[]): boolean =>
-  problems.some(
-    ({ code, message, unanswered }) =>
-      unanswered ?? (code === 'clients-refused' && message.endsWith(UNANSWERED)),
-  );
-
 export type StallKind = Stall['cause'] | 'recovery';
 
-/** A crash recovery has no cause of its own, which earlier releases could not read. */
+/** A crash recovery is a flag in the report, because the list of causes there can't grow. */
 export const stallKindOf = ({ cause, recovering }: Stall): StallKind =>
   recovering ? 'recovery' : cause;
 

@@ -2,8 +2,8 @@
  * Whether clients can write on a primary that runs. The status, the health checks of members and
  * routers, and through the status the console and the alerts, all ask here. Pure.
  */
+import { leavesClientsWaiting } from './compat.ts';
 import type { MemberProblem } from './report.ts';
-import { leavesClientsWaiting } from './stall.ts';
 
 type Problems = readonly MemberProblem[];
 

@@ -81,7 +81,7 @@ export function withPrecedence(command: readonly string[]): readonly string[] {
 
 /**
  * Raises the priority of the sessions of processes for which this one has to wait, such as agents
- * of an earlier release.
+ * that don't raise their own.
  * @returns a function that restores the values
  */
 export function hurry(partners: readonly ProcessId[]): () => void {

@@ -90,7 +90,7 @@ export async function lockFolder<Details extends object>(
     if (mode !== undefined) await mkdir(dir, { recursive: true, mode });
     const fd = tryLock(dir);
     try {
-      // Check the file even if flock succeeded: older versions of pgorbit used only the file.
+      // The owner that the file names counts even if it holds no flock.
       const owner = ownerOf<Details>(dir, file);
       if (owner !== null) throw refusal(owner);
       if (fd !== null) return await hold(dir, fd, file, details);

@@ -7,6 +7,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
+import { divideReserve } from './compat.ts';
 import { diskSpace } from './disk-space.ts';
 import { hasCode, isFull } from './errors.ts';
 import { constants, open, stat, statfs, truncate, type FileHandle } from './paths/fs.ts';
@@ -70,7 +71,12 @@ class Reserve {
 
   fill(): Promise<void> {
     return this.#inTurn(async () => {
-      if (!this.#isChecked && this.#borrowers === 0) await this.#divide();
+      if (
+        !this.#isChecked &&
+        this.#borrowers === 0 &&
+        (await isOnBtrfs(this.file).catch(() => false))
+      )
+        await this.#withFile(0, (handle) => divideReserve(handle, append));
       const { freeBytes, totalBytes } = await diskSpace(this.file);
       const { size = 0, blocks = 0 } = (await stat(this.file).catch(() => null)) ?? {};
       // A copy of the folder may have made the file sparse.
@@ -79,18 +85,6 @@ class Reserve {
       if (has >= wanted || this.#borrowers > 0) return;
       await this.#withFile(constants.O_CREAT, (handle) => allocate(this.file, handle, has, wanted));
       this.#isChecked = true;
-    });
-  }
-
-  /** Rewrites a reserve that an earlier release has allocated on btrfs, which reads as zeros. */
-  async #divide(): Promise<void> {
-    if (!(await isOnBtrfs(this.file).catch(() => false))) return;
-    await this.#withFile(0, async (handle) => {
-      const { bytesRead, buffer } = await handle.read(Buffer.alloc(64), 0, 64, 0);
-      if (bytesRead === 0 || buffer.some((byte) => byte !== 0)) return;
-      const { size } = await handle.stat();
-      await handle.truncate(0);
-      await append(handle, size);
     });
   }
 

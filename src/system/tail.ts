@@ -36,7 +36,7 @@ export async function readLog(file: string, offset: number, lines: number): Prom
 /** A place in a log that is found again after a rotation (rotate.ts). */
 export interface LogPlace {
   offset: number;
-  /** A digest of the bytes before `offset`. Older releases have none. */
+  /** A digest of the bytes before `offset`. */
   mark?: string | undefined;
 }
 

@@ -14,7 +14,7 @@ const GSSENC_REQUEST = 80_877_104;
 const CANCEL_REQUEST = 80_877_102;
 /**
  * A request of one router to another (router/login/tunnel.ts). PostgreSQL has no such code. It is
- * also the request's version: another format needs another code, which earlier routers refuse.
+ * also the request's version: another format needs another code, so that a router refuses what it can't read.
  */
 const TUNNEL_REQUEST = 80_883_751;
 

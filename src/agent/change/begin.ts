@@ -84,8 +84,8 @@ export async function requestEdit(
 }
 
 /**
- * `POST /v1/apply`, by which `down` stops the cluster, and by which an older command line makes
- * its changes. Stopping and starting never wait for a change.
+ * `POST /v1/apply`, by which `down` stops the cluster, and by which a caller that directs a
+ * change itself stores its manifest. Stopping and starting never wait for a change.
  */
 export async function requestApply(
   agent: Leader,

@@ -15,7 +15,7 @@ import { librariesIn, questionOf, readNeeds } from '../../engine/builds/needs.ts
 import { inEachDatabase } from '../../engine/each-database.ts';
 import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
 import { SqlSession } from '../../engine/sql.ts';
-import { describeStale, findStaleValues, STALE_VALUES } from '../../engine/stale-values.ts';
+import { describeStale, findStaleValues, STALE_VALUES } from '../../engine/upgrade/compat.ts';
 import type { MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { BuildFinding, BuildQuestion, BuildVerdict, Need, Needs } from '../../model/build.ts';
 import type { ClusterSpec, EngineSpec, GroupSpec } from '../../model/spec.ts';

@@ -19,7 +19,7 @@ export function lateVotes(
   const zoneOf: ZoneOf = (host) => agents.find((one) => one.host === host)?.zone;
   const voters = agents.filter(({ voter }) => voter).map(({ host }) => host);
   if (hasSurplusVote(voters, zoneOf)) return ['a vote of the agents is moving to another zone'];
-  // An agent of an earlier release may be unable to get a vote.
+  // Only an agent of this release is certain to be able to get a vote.
   const spare = agents
     .filter(({ voter, state, release }) => !voter && state === 'follower' && release === RELEASE)
     .map(({ host }) => host);

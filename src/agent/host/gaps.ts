@@ -42,7 +42,7 @@ export async function lookAgain(
   );
 }
 
-/** Passes on what the jobs of this agent find. An agent of an earlier release refuses the call. */
+/** Passes on what the jobs of this agent find. A refusal is ignored. */
 export function relayGaps(
   agent: Needs<'config' | 'call' | 'clientOf' | 'lastStatus'>,
   { signal }: Lifecycle,

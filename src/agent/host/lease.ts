@@ -72,8 +72,8 @@ export class Leases {
   }
 
   /**
-   * Takes the answer to a report. If it has no grants, as from an older leading agent, they follow
-   * from the record that is read from that agent afterwards.
+   * Takes the answer to a report. If it has no grants, they follow from the record that is read
+   * from the leading agent afterwards.
    */
   async answered(
     { at, reports }: Pick<Sent, 'at' | 'reports'>,

@@ -160,7 +160,7 @@ class LockOutWatch {
         ? before
         : { overruled: [], ...before, inForce: lockOut },
     );
-    // Agents of earlier releases know only this.
+    // This also stops an agent that does not read the lock-outs.
     if (after?.inForce !== undefined) await storeStopped(store, true);
   }
 }

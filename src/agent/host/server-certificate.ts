@@ -21,6 +21,7 @@ import {
 } from '../../common/identity/ca.ts';
 import { readIdentity, writeIdentity, nullIfAbsent } from '../../common/identity/files.ts';
 import { makeKey, makeRequest } from '../../common/identity/request.ts';
+import { OLDER_LEADER_MS } from '../compat.ts';
 
 export interface ServerCertificateOptions {
   dir: string;
@@ -43,9 +44,6 @@ export interface ServerCertificateOptions {
   /** In milliseconds since 1970. */
   now?: () => number;
 }
-
-/** A leading agent of an earlier release leaves out `localhost`, and is not asked for this long. */
-const OLDER_LEADER_MS = 60_000;
 
 export class ServerCertificate {
   readonly #options: ServerCertificateOptions;

@@ -1,6 +1,6 @@
 /**
  * The lock in the cluster's state by which a command keeps changes out: `rotate certificates`, and
- * older commands, which direct a change themselves. The command renews the lock, so the
+ * commands that direct a change themselves. The command renews the lock, so the
  * lock of a command that was killed expires.
  */
 import { LOCK_KEY, type StateStore } from '../../consensus/store.ts';

@@ -40,6 +40,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import type { HostSpec } from '../../model/spec.ts';
 import { changeDocument, readDocument } from '../../consensus/change.ts';
 import { AGENTS_KEY, AUTHORITY_KEY, TOKENS_KEY } from '../../consensus/store.ts';
+import { lacksKey } from '../compat.ts';
 import type { PresentedCertificate } from '../rpc/server.ts';
 import type { Calls } from '../../common/api/calls.ts';
 import {
@@ -280,8 +281,7 @@ export class Enrolment {
     const { authority } = view;
     // This host can't share a key that it can't decrypt, for example after it has lost its disk.
     if (authority === null || !own.canRead(authority.key)) return;
-    // Agents of the first release announce no key, and could not read an encrypted authority.
-    const waits = voters().some((host) => view.agents?.[host]?.seal === undefined);
+    const waits = voters().some((host) => lacksKey(view.agents?.[host]));
     if (waits && Object.hasOwn(authority.key, UNSEALED)) return;
     if (sealedFor(authority, own, this.#readers()) === authority) return;
     await changeDocument<AuthorityDocument>(

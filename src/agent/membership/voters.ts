@@ -4,6 +4,7 @@
  * a control host is removed from the manifest, or silent for long, another host takes its place.
  * Where hosts name zones, the votes are spread over them (decide/cluster/control-hosts.ts).
  */
+import { lacksKey } from '../compat.ts';
 import type { Decider } from '../leading/decider.ts';
 import type { ClusterView } from '../documents.ts';
 import { lostHosts } from './departed.ts';
@@ -135,10 +136,8 @@ export async function settleVoters(settling: Settling): Promise<void> {
     abandoned,
     conf: store.members(),
     hosts: Object.keys(hosts).filter((host) => !abandoned.includes(host)),
-    // An agent of the first release announces no key. As the leader, it would promote a member of
-    // an adopting cluster while the source accepts writes.
     joined: Object.keys(agents).filter(
-      (host) => view.secrets?.adoption === undefined || agents[host]?.seal !== undefined,
+      (host) => view.secrets?.adoption === undefined || !lacksKey(agents[host]),
     ),
     inUse: new Set(
       [...view.groups.values()].flatMap(({ record }) =>

@@ -10,7 +10,7 @@ import { until } from '../../system/wait.ts';
 
 /** The unit allows 150 s, of which draining takes up to 30, and the shutdown needs the rest. */
 const SWITCHOVER_TIMEOUT_MS = 60_000;
-/** How long the leading agent may take to react. One of an earlier release never does. */
+/** How long the leading agent may take to react. It may never do so. */
 const REACTION_TIMEOUT_MS = 5_000;
 const LEAD_TIMEOUT_MS = 3_000;
 const POLL_MS = 25;

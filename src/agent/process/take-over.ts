@@ -5,8 +5,6 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { FileLog } from '../../consensus/log/file-log.ts';
-import { isOlder, RELEASE } from '../../contract/release.ts';
-import { CLOCK } from '../../system/clock.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { raftDir } from '../../system/home.ts';
 import { sleep } from '../../system/lifecycle.ts';
@@ -15,7 +13,7 @@ import { Seal } from '../../common/identity/seal.ts';
 import { RpcClient } from '../../common/rpc/client.ts';
 import { stopAgent, refuseDowngrade } from '../../common/process/launch.ts';
 import { type AgentProcess, LEADER, runningAgent } from '../../common/process/pid-file.ts';
-import { guardPrimaries } from './former-lease.ts';
+import { guardFormer } from '../compat.ts';
 
 export interface Predecessor {
   /** Whether it was the leader of the term that it has left on disk. */
@@ -43,33 +41,13 @@ export async function takeOver(
   refuseDowngrade(host, agent);
   const vote = await FileLog.termAndVote(raftDir(dir));
   const led = await leads(agent, dir, host, identity);
-  await guardFormer(agent, home, host, identity);
+  await guardFormer(agent, { home, host }, identity, ASK_MS);
   const stopping = stopAgent(dir);
   while ((await runningAgent(dir))?.pid === agent.pid)
     await Promise.race([stopping, sleep(POLL_MS)]);
   // Terms only grow. If the term is still the same, it is the one in which the agent was leading.
   const sameTerm = isDeepStrictEqual(vote, await FileLog.termAndVote(raftDir(dir)));
   return { led: led && sameTerm, current: led || !agent.waitsFor.includes(LEADER) };
-}
-
-/** Without an answer, the new agent suspends a primary that has no watchdog until it has a lease. */
-async function guardFormer(
-  { listens, release }: AgentProcess,
-  home: string,
-  host: string,
-  identity: Identity,
-): Promise<void> {
-  if (listens === null || !isOlder(release, RELEASE)) return;
-  const client = new RpcClient({ ...listens, host }, identity);
-  try {
-    const askedAt = CLOCK.now();
-    const here = await client.call('GET /v1/here', {}, { timeoutMs: ASK_MS });
-    guardPrimaries({ home, host }, here, askedAt);
-  } catch (error) {
-    if (!(error instanceof PgorbitError)) throw error;
-  } finally {
-    client.close();
-  }
 }
 
 /**

@@ -16,7 +16,7 @@ const JOURNAL_FD = 3;
 /** The prefixes of sd-daemon(3). */
 const PRIORITY = { error: '<3>', warning: '<4>', info: '<6>' } as const;
 
-/** Outside a unit, and in one that an earlier release has written, there is no journal. */
+/** Outside a unit, and in one whose output goes elsewhere, there is no journal. */
 export function openJournal(): Journal | undefined {
   const stream = process.env['JOURNAL_STREAM'];
   if (stream === undefined) return undefined;

@@ -43,8 +43,8 @@ export interface StreamsOptions {
   peers: readonly RpcTarget[];
   identity: Identity;
   /**
-   * Whether the host votes. A voter is trusted as a control host even if its certificate, issued by
-   * an earlier version of pgorbit, does not mark it as one.
+   * Whether the host votes. A voter is trusted as a control host even if its certificate does not
+   * mark it as one.
    */
   isVoter?: (host: string) => boolean;
   isRevoked?: IsRevoked;
@@ -88,7 +88,7 @@ interface Peer {
   relayed: Relayed | null;
   /** An attempt to replace that connection by one that takes another way. */
   rerouting: Promise<void> | null;
-  /** The hosts to which the peer can relay. Agents of earlier releases name none. */
+  /** The hosts to which the peer can relay. */
   reaches: readonly string[];
   /** What the peer was told last about the hosts that this agent reaches. */
   told: string | null;

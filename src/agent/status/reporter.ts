@@ -69,7 +69,7 @@ export interface ReportAnswer {
   known: boolean;
   /** The groups for which it grants the report's claims. */
   granted?: string[];
-  /** Missing if the receiver can't tell, or is of an earlier release. */
+  /** Missing if the receiver does not tell. */
   leases?: LeaseGrant[];
 }
 

@@ -7,9 +7,8 @@ import { isAncestor, timelineAt, type TimelineHistory } from '../../wal/history.
 import { withExactEnd } from '../archive/end.ts';
 import { readDescriptions, readTimelines } from '../holdings.ts';
 import type { SystemFolder } from '../repository.ts';
-import type { Search } from '../restore/locate.ts';
+import { targetIn, type Search } from '../restore/locate.ts';
 import { backupAmong } from '../restore/target.ts';
-import { targetIn } from '../rivals.ts';
 import { refuseBeforeFirstBackup } from '../succession.ts';
 import { chainOf } from '../verify.ts';
 import { LostTrack } from './catalogs/catalogs.ts';

@@ -8,13 +8,15 @@ import { PointFinder } from '../../wal/restore-points.ts';
 import { awaitComplete } from '../archive/complete.ts';
 import { endsTransaction, readAsReplayed, timeOfEnd, walk } from '../archive/end.ts';
 import type { Chain } from '../chain.ts';
+import { pointsRecordedSince, refuseAmbiguousTarget } from '../compat.ts';
 import { readDescriptions, readTimelines } from '../holdings.ts';
 import { generationIn } from '../incremental/lineage.ts';
 import { damaged, ifDamaged } from '../info.ts';
-import { readOrigin, recordedTimelines } from '../origins.ts';
+import { readOwner } from '../owner.ts';
 import { readPoints } from '../points.ts';
 import type { SystemFolder } from '../repository.ts';
 import { chainOf } from '../verify.ts';
+import { timelineOf } from './abandoned.ts';
 import {
   backupAmong,
   describeTarget,
@@ -72,21 +74,39 @@ export function isOnlyName(text: string): boolean {
   }
 }
 
+/**
+ * The target, on the history that it means. A time before a copy took over means its source.
+ * @param wanted the label of a backup, or `latest`
+ * @throws `unsafe` if two histories could be meant
+ */
+export async function targetIn(
+  system: SystemFolder,
+  wanted: string,
+  target: Target,
+): Promise<Target> {
+  const { infos } = await readDescriptions(system);
+  await refuseAmbiguousTarget(system, infos, wanted, target);
+  if (target.kind !== 'time' || target.timeline !== undefined) return target;
+  const from = (await readOwner(system))?.takeovers?.find(({ at }) => at > target.ms)?.from;
+  if (from === undefined) return target;
+  const { histories } = await readTimelines(system, infos);
+  const before = histories.filter(({ timeline }) => timeline <= from);
+  return { ...target, timeline: timelineOf(before, { ms: target.ms })?.timeline ?? from };
+}
+
 async function hasPoint(
   system: SystemFolder,
   point: Extract<Target, { kind: 'name' }>,
   search: Search,
 ): Promise<boolean> {
   if ((await readPoints(system)).some(({ name }) => name === point.name)) return true;
-  // An earlier release has recorded no points, and has found those after the newest backup.
-  const recorded = await recordedTimelines(system);
-  const since = recorded.size === 0 ? null : await readOrigin(system, Math.min(...recorded));
+  // The WAL after the newest backup is searched if its points may not have been recorded.
+  const since = await pointsRecordedSince(system);
   const [newest] = await stretchesOf(system, 'latest', point).catch((error: unknown) => {
     if (!hasCode(error, 'no-such-backup', 'target-unreachable', 'backup-damaged')) throw error;
     return [];
   });
-  if (newest === undefined || (since?.at ?? Infinity) <= Date.parse(newest.info.stoppedAt))
-    return false;
+  if (newest === undefined || since <= Date.parse(newest.info.stoppedAt)) return false;
   return (await findPoint(system, newest, point.name, search).catch(ifDamaged(null))) !== null;
 }
 

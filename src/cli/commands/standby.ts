@@ -18,7 +18,7 @@ function reinit(command: Command): void {
   reinitArguments(command);
   command.run<ReinitOptions>(async (context, [member = ''], options) => {
     const result = await reinitialize(context, member, options);
-    // Earlier releases have printed this name.
+    // Scripts that use this command expect this name.
     printOperated(context, { ...result, operation: 'reclone' });
   });
 }

@@ -1,6 +1,7 @@
 /** Formats mistakes, and what an undo has brought back. All names in them are users' text. Pure. */
 import { isNamed } from '../../backup/mistakes/table-name.ts';
 import { formatTime } from '../../common/units.ts';
+import { mergesOf } from '../../model/compat.ts';
 import {
   STATEMENTS,
   type Mistake,
@@ -125,9 +126,7 @@ export function renderUndone(undone: Undone, command: string): string {
   const { database, beside } = undone;
   const sql = (text: string | null): string[] =>
     text === null ? [] : printableSql(text.trimEnd().replace(/;?$/, ';')).split('\n');
-  // The agents of earlier releases have only a merge for each table.
-  const merges = undone.merge === undefined ? beside.map(({ merge }) => merge) : [undone.merge];
-  const lines = merges.flatMap(sql);
+  const lines = mergesOf(undone).flatMap(sql);
   const isLong = undone.merge !== undefined && lines.length > MOST_SQL_LINES;
   const blocks = [
     ...block(

@@ -2,18 +2,19 @@
  * The client for a cluster's agents. A call goes to any agent that answers, or to the agent of a
  * given host.
  */
-import type { AgentStatus, ClusterDocument, StatusDocument } from '../../model/api.ts';
+import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
 import { CONTROL_HOSTS, type AgentAddress } from '../../model/agents.ts';
 import type { Identity } from '../identity/ca.ts';
 import { readIdentity } from '../identity/files.ts';
 import { runningAgent } from '../process/launch.ts';
-import { reasonOf } from '../../model/error.ts';
+import { reasonOf } from '../../model/compat.ts';
 import { NO_LEADER } from '../rpc/silence.ts';
 import { RpcClient, type CallOptions } from '../rpc/client.ts';
 import { type ErrorCode, PgorbitError, hasCode } from '../../system/errors.ts';
 import { adminDir, agentDir } from '../../system/home.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 import { listAgents, listClusters, readCluster, refuseForeignClusters } from './admin.ts';
+import { withReleases } from '../compat.ts';
 import { actorOf, type Control } from '../control.ts';
 import type { CallName, Calls } from '../api/calls.ts';
 import type { AgentConfig, ClusterFile } from '../../contract/home.ts';
@@ -110,24 +111,11 @@ export class Cluster {
   /** Throws the errors of call(). */
   async status(options: CallOptions = {}): Promise<StatusDocument> {
     const status = await this.call('GET /v1/status', {}, { signal: this.#signal, ...options });
-    // An older leading agent does not know the releases, so the agents are asked.
-    const agents = await Promise.all(
-      status.agents.map(async (agent) =>
-        agent.release === null && agent.state === 'follower'
-          ? { ...agent, release: await this.#releaseOf(agent) }
-          : agent,
-      ),
-    );
-    return { ...status, agents };
-  }
-
-  async #releaseOf(agent: AgentStatus): Promise<string | null> {
-    this.learn([agent]);
-    const options = { signal: this.#signal, timeoutMs: CONNECT_MS };
-    return this.callHost(agent.host, 'GET /v1/ping', {}, options).then(
-      ({ release }) => release,
-      () => null,
-    );
+    return withReleases(status, (agent) => {
+      this.learn([agent]);
+      const limits = { signal: this.#signal, timeoutMs: CONNECT_MS };
+      return this.callHost(agent.host, 'GET /v1/ping', {}, limits);
+    });
   }
 
   /**

@@ -115,7 +115,7 @@ export async function useOwnRights(control: Machine, cluster: string): Promise<v
       config,
       ({ document, authority }) =>
         !isDue ||
-        // An agent of an earlier release does not tell.
+        // Waiting is of no use if the agent's answer has no such field.
         authority === undefined ||
         (document !== null && Object.keys(document.spec.hosts).length > CONTROL_HOSTS) ||
         (authority !== null && seal.canRead(authority.key)),

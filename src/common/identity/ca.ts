@@ -58,8 +58,8 @@ const NAME_PREFIX = 'pgorbit cluster ';
 /**
  * Creates the authority of the cluster `clusterId`, valid for ten years.
  * @param replaces the authority in force. The new one gets another name, because OpenSSL looks up the
- * issuer of a certificate by name. It gets the same beginning, because the commands of earlier
- * releases take an authority that begins earlier for the outdated one.
+ * issuer of a certificate by name. It gets the same beginning, because a command may take an
+ * authority that begins earlier for the outdated one.
  */
 export async function createAuthority(
   clusterId: string,

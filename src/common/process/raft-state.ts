@@ -10,11 +10,10 @@ import { readText, syncFolder, writeDurably } from '../../system/durable.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { raftDir } from '../../system/home.ts';
+import { EVENTS_FILE } from '../compat.ts';
 
 /** An empty file in the agent's folder: the cluster exists, so this agent must not found it. */
 const FOUNDED = 'founded';
-/** Agents of older releases have left no such file, but they have written events. */
-const EVENTS = 'events.jsonl';
 
 export interface RaftState {
   storage: FileLog;
@@ -65,7 +64,7 @@ export async function setAside(dir: string, why: string): Promise<EventDraft> {
 }
 
 const isFounded = async (dir: string): Promise<boolean> =>
-  (await readText(join(dir, FOUNDED))) !== null || Boolean(await readText(join(dir, EVENTS)));
+  (await readText(join(dir, FOUNDED))) !== null || Boolean(await readText(join(dir, EVENTS_FILE)));
 
 export async function markFounded(dir: string): Promise<void> {
   if ((await readText(join(dir, FOUNDED))) === null) await writeDurably(join(dir, FOUNDED), '');
@@ -73,6 +72,6 @@ export async function markFounded(dir: string): Promise<void> {
 
 /** Lets a stopped agent found its cluster anew. Only for a cluster that has no manifest yet. */
 export async function forgetRaftState(dir: string): Promise<void> {
-  for (const path of [join(dir, FOUNDED), join(dir, EVENTS), raftDir(dir)])
+  for (const path of [join(dir, FOUNDED), join(dir, EVENTS_FILE), raftDir(dir)])
     await rm(path, { recursive: true, force: true });
 }

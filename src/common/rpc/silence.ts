@@ -1,5 +1,5 @@
 /** The errors which mean that no agent, or no leading agent, has answered. */
-import { FORMER_TEXTS } from '../../model/error.ts';
+import { FORMER_TEXTS } from '../../model/compat.ts';
 import { PgorbitError, hasCode } from '../../system/errors.ts';
 
 /** The message of an agent that answers, but knows of no leading agent. */

@@ -193,7 +193,7 @@ function refuse(
   term: number,
 ): void {
   const { log } = state;
-  // A leader of an older release would repeat the append at once, for ever.
+  // A leader may answer each refusal with the same append at once, which would go on for ever.
   if (state.lost && state.refused?.index === index && state.refused.at === message.at) return;
   state.refused = { index, at: message.at };
   const hintIndex = log.lastAtOrBelowTerm(Math.min(index, log.lastIndex), term);

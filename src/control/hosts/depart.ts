@@ -4,7 +4,7 @@
  * replaces the authority. Running it again completes an interrupted command.
  */
 import { newChangeId, requireChanges } from '../../common/change.ts';
-import { reasonOf } from '../../model/error.ts';
+import { reasonOf } from '../../model/compat.ts';
 import { membersOn } from '../../decide/cluster/hosts.ts';
 import { answers, noMajorityOfAgents, pendingAfterLoss } from '../../decide/cluster/lost-hosts.ts';
 import type { ClusterEdit, StatusDocument } from '../../model/api.ts';

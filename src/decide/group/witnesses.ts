@@ -7,8 +7,8 @@
  */
 import { lsnNumber, positionOf, streams, type Context } from './context.ts';
 import { isMajority } from './quorum.ts';
+import { processOf } from '../../model/compat.ts';
 import type { MemberRecord } from '../../model/record.ts';
-import type { MemberReport } from '../../model/report.ts';
 import { traitsOf } from '../../model/storage.ts';
 
 /** How long an election waits for a member whose agent is silent, or whose promise fails. */
@@ -27,10 +27,6 @@ export const hasSeveralDisks = (context: Context): boolean =>
 /** Whether every commit needs another voter, so that the promises of the others stop the primary. */
 export const arePromisesAFence = ({ record: { voters, voterChange } }: Context): boolean =>
   voters.length > 1 && (voterChange === null || voterChange.to.length > 1);
-
-/** An agent of an earlier release reports only the process ID. */
-const processOf = (report: MemberReport | null): string | null =>
-  report?.pid == null ? null : (report.process ?? String(report.pid));
 
 export const isWitness = (context: Context, name: string): boolean =>
   context.member(name).caughtUp === processOf(context.report(name));

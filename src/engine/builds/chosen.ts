@@ -49,7 +49,7 @@ export async function engineOfCluster(
     const chosen = file.builds.findLast(({ major }) => major === (spec.version ?? major));
     return findEngine(spec, home, chosen);
   }
-  return findEngine(spec, home, members.includes(true) ? 'as-first-release' : undefined);
+  return findEngine(spec, home, members.includes(true) ? 'unrecorded' : undefined);
 }
 
 /** Why a new cluster gets `engine`; null if the manifest leaves no choice. */

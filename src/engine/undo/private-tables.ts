@@ -1,4 +1,4 @@
-/** The names and comments by which the tables of an undo are known, also those of earlier releases. */
+/** The names and comments by which the tables of an undo are known. */
 import { UNDO_MESSAGE, type Mistake, type UndoneState } from '../../model/mistake.ts';
 import { quoteLiteral } from '../quote.ts';
 

@@ -1,16 +1,15 @@
 /**
- * Finds the record of what a mistake has done to each table. It is in the plan (plans.ts). For earlier
- * releases, it is also the second line in the comment of the private table `before`, or of `after` if
- * the mistake has only inserted rows. A merge adds a line there, by which the owner's SQL knows of it.
+ * Finds the record of what a mistake has done to each table. It is in the plan (plans.ts). A merge
+ * adds a line to the comment of the private table `before`, or of `after` if the mistake has only
+ * inserted rows. By that line the owner's SQL knows of the merge.
  */
-import { decodeText } from '../../contract/format.ts';
-import { UNDO_RECORD, type UndoPlan, type UndoRecord } from '../../contract/undo.ts';
+import type { UndoPlan, UndoRecord } from '../../contract/undo.ts';
 import type { Mistake } from '../../model/mistake.ts';
 import { quoteLiteral } from '../quote.ts';
-import { lastNames } from './places.ts';
+import { commentReader } from './compat.ts';
 import { emptyPlan, type Plans, type Standing } from './plans.ts';
-import { hasGivenName, suffixOf } from './private-tables.ts';
-import { jsonOf, type Session } from './session.ts';
+import { hasGivenName } from './private-tables.ts';
+import type { Session } from './session.ts';
 
 interface Holder {
   oid: number;
@@ -30,11 +29,7 @@ export interface Recorded extends Omit<Holder, 'comment'>, Standing {
   conflicts: number | null;
 }
 
-const COPY = /, from pgorbit undo (\S+)\n(\{[^\n]*\})(?:\nmerged(?: except \d+)?)*$/;
 const NOTE = /\nmerged(?: except (\d{1,10}))?$/;
-
-export const withRecord = (comment: string, record: UndoRecord): string =>
-  `${comment}\n${JSON.stringify(record)}`;
 
 const commentOf = ({ oid }: Recorded): string => `obj_description(${oid}, 'pg_class')`;
 
@@ -44,47 +39,6 @@ export const isBegunSql = (one: Recorded): string => `${commentOf(one)} ~ (chr(1
 /** An expression for the statement that notes a merge. */
 export const noteMerge = (one: Recorded, conflicts: number | null): string =>
   `format('COMMENT ON TABLE %s IS %L', ${one.oid}::regclass, concat(${commentOf(one)}, chr(10), ${quoteLiteral(conflicts === null ? 'merged' : `merged except ${conflicts}`)}))`;
-
-/** Null also for a damaged one, which must not keep the tables of other roles from their undo. */
-function copyIn({ comment, name }: Holder, { id }: Mistake): UndoRecord | null {
-  const parts = COPY.exec(comment);
-  try {
-    return parts?.[1] === id ? decodeText(UNDO_RECORD, parts[2]!, name) : null;
-  } catch {
-    return null;
-  }
-}
-
-/** Today's table for a former OID. */
-interface Present {
-  former: number;
-  oid: number;
-  name: string;
-  /** Null, like the others, if there is none. */
-  owner: string | null;
-}
-
-/** Gives a record from a comment its table from the mistake. Null if it is not that table's. Pure. */
-function bound(
-  record: UndoRecord,
-  holder: Holder,
-  mistake: Mistake,
-  present: Present | undefined,
-): UndoRecord | null {
-  const is = (label: string | null, ...purposes: string[]): boolean =>
-    label === null || purposes.some((one) => label.endsWith(`_${one}${suffixOf(mistake)}`));
-  // A merge that --table has narrowed only has to know that there are others.
-  if (present === undefined) return mistake.narrowed ? record : null;
-  const { oid, name, owner } = present;
-  const isSound =
-    owner === holder.owner &&
-    (oid === record.table.oid || name === record.table.name) &&
-    is(holder.label, 'before', 'after') &&
-    is(record.lost, 'before', 'lost') &&
-    is(record.written, 'after') &&
-    record.parents.every(({ checksums }, at) => is(checksums, `keys${at + 1}`));
-  return isSound ? { ...record, table: { oid, name } } : null;
-}
 
 /** The comment counts only for merges that the plan can't know of, and can only make a merge do less. */
 function recordedOf(
@@ -110,10 +64,7 @@ export async function findRecords(
     select oid::int8, oid::regclass as name, relname as label, relnamespace::regnamespace as schema,
       pg_get_userbyid(relowner) as owner, concat(obj_description(oid, 'pg_class')) as comment
     from pg_class c where relkind = 'r' and relpersistence <> 't' and ${hasGivenName('c')} order by relname`);
-  const present = await primary.rows<Present>(`
-    select former::int8, c.oid::int8, c.oid::regclass as name, pg_get_userbyid(relowner) as owner
-    from json_to_recordset(${jsonOf([...lastNames(mistakes)].map(([former, last]) => ({ former, last })))}) as t(former oid, last text)
-    left join pg_class c on c.oid = coalesce((select oid from pg_class where oid = former), to_regclass(last))`);
+  const recordInComment = await commentReader(primary, mistakes);
   return mistakes.flatMap((mistake) => {
     const own = plans.of(mistake);
     return tables.flatMap((table) => {
@@ -124,15 +75,7 @@ export async function findRecords(
       );
       if (planned !== undefined)
         return recordedOf(table, mistake, planned.plan.made!.record, planned);
-      const copy = copyIn(table, mistake);
-      const record =
-        copy &&
-        bound(
-          copy,
-          table,
-          mistake,
-          present.find(({ former }) => former === copy.before.oid),
-        );
+      const record = recordInComment(table, mistake);
       if (record === null) return [];
       const [former, target] = [record.before.oid, record.table.oid];
       const standing = own.find(({ plan }) => plan.table === former) ?? {

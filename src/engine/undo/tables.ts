@@ -4,6 +4,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { quoteLiteral } from '../quote.ts';
 import { putBeside, type Living, type Staged } from './beside.ts';
 import { dumpCommands } from './by-hand.ts';
+import { withRecord } from './compat.ts';
 import {
   choose,
   columnsOf,
@@ -20,7 +21,7 @@ import { findPlaces, schemasOf, tablesOf } from './places.ts';
 import { emptyPlan, Plans, withMerge, writePlan } from './plans.ts';
 import { markAs } from './private-tables.ts';
 import { NeedsDump, Rebuild, titleOf, UNKNOWN_KIND } from './rebuild.ts';
-import { findRecords, planAfter, withRecord, type Recorded } from './records.ts';
+import { findRecords, planAfter, type Recorded } from './records.ts';
 import { followObjects, followSchemas, followShared, yieldNames } from './renames.ts';
 import { lendSchemas, lendSchemasOf, prepare } from './rights/owners.ts';
 import { oidArray, type Progress, type Session } from './session.ts';

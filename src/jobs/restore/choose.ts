@@ -1,7 +1,7 @@
 /** Decides what a restore copies and how far it replays, and says so before anything is copied. */
 import { readTimelines } from '../../backup/holdings.ts';
 import type { SystemFolder } from '../../backup/repository.ts';
-import { isOnlyName, locate, understand } from '../../backup/restore/locate.ts';
+import { isOnlyName, locate, targetIn, understand } from '../../backup/restore/locate.ts';
 import {
   backupAmong,
   describeTarget,
@@ -9,7 +9,6 @@ import {
   parseTarget,
   type Target,
 } from '../../backup/restore/target.ts';
-import { targetIn } from '../../backup/rivals.ts';
 import {
   chooseInSuccession,
   refuseBeforeFirstBackup,

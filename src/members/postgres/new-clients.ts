@@ -4,8 +4,9 @@
  */
 import { DatabaseError } from 'pg';
 import { isAway, TOO_MANY_CONNECTIONS } from '../../engine/sql.ts';
+import { UNANSWERED } from '../../model/compat.ts';
 import type { MemberProblem } from '../../model/report.ts';
-import { LOGIN_EVERY_MS, STALL_TIMEOUT_MS, UNANSWERED } from '../../model/stall.ts';
+import { LOGIN_EVERY_MS, STALL_TIMEOUT_MS } from '../../model/stall.ts';
 import type { Clock } from '../../system/clock.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';

@@ -12,7 +12,7 @@ import { unlessPaused } from '../paused.ts';
 import { Finisher } from './after-upgrade.ts';
 import { DivergenceWatch } from './divergence.ts';
 import { FirstQuorum } from './first-quorum.ts';
-import { StaleValues } from './stale-values.ts';
+import { StaleValues } from './compat.ts';
 import { divergedFrom, ReceiverLog } from './receiver-log.ts';
 import { Member } from './member.ts';
 import { examine, type Examined } from './examine.ts';

@@ -1,8 +1,7 @@
 /**
  * Finds the replication connections that are silent, long before PostgreSQL ends them. Its timeouts
  * are long, because a standby that has lost its connection makes a new one only after it has replayed
- * all its WAL, and commits wait for that. Decisions, also those of earlier releases, need to know
- * sooner.
+ * all its WAL, and commits wait for that. Decisions need to know sooner.
  *
  * An idle upstream sends nothing for half of wal_receiver_timeout. So when it has been quiet for a
  * second, the agent pings its port, and the silence counts only while that gets no answer.

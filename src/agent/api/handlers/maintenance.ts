@@ -11,7 +11,7 @@ import { admit } from '../../../decide/operation/admit.ts';
 import { runningOf } from '../../operations/running.ts';
 import { begunBy } from '../../rpc/server.ts';
 
-/** An older agent would fail over and restart as usual, as a leader or on its own host. */
+/** Every agent has to know the feature, because each may lead, and each restarts its own members. */
 async function requireAgents(agent: Agent, what: string): Promise<void> {
   const { agents } = await currentStatus(agent);
   const known = agents.filter(({ state, release }) => state !== 'unreachable' || release !== null);

@@ -11,7 +11,6 @@ export const RESTORE_HANDLERS = {
     const { cluster, site } = agent.view;
     if (request.action.do !== 'cancel' && cluster !== null) {
       const isMajor = request.action.do === 'upgrade' || request.action.do === 'rollback';
-      // An older leading agent would go on deciding as if there were no restore.
       const { agents } = await currentStatus(agent);
       requireRelease(
         agents,

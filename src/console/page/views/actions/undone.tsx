@@ -1,5 +1,6 @@
 /** What an undo has brought back, what it has not, and the SQL for the former rows. */
 import type { JSX } from 'preact';
+import { mergesOf } from '../../../../model/compat.ts';
 import type { Undone } from '../../../../model/mistake.ts';
 import { StateMark } from '../../common/marks.tsx';
 import { rowsText } from '../../common/mistake.ts';
@@ -45,8 +46,7 @@ export function BroughtBack({
   commands,
   ...rest
 }: Undone): JSX.Element {
-  // The agents of earlier releases have only a merge for each table.
-  const sql = rest.merge ?? beside.flatMap(({ merge }) => merge ?? []).join('\n');
+  const sql = mergesOf({ ...rest, beside }).join('\n');
   return (
     <div class="undone">
       {restored.length > 0 && <h3>{t().back(database)}</h3>}

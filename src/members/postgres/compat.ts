@@ -1,12 +1,16 @@
-/** Looks for stale composite values in the background, on the primary of a group that was upgraded. */
+/** What the runner of a server does because of earlier releases. */
 import type { Sql } from '../../engine/sql.ts';
-import { describeStale, findStaleValues, STALE_VALUES } from '../../engine/stale-values.ts';
+import { describeStale, findStaleValues, STALE_VALUES } from '../../engine/upgrade/compat.ts';
 import type { MemberProblem } from '../../model/report.ts';
 import type { Member } from './member.ts';
 
 /** How long it takes until a repair is noticed, or a failed look is repeated. */
 const AGAIN_MS = 30_000;
 
+/**
+ * Needed after major upgrades by 0.2.0: looks for stale composite values in the
+ * background, on the primary of a group that was upgraded.
+ */
 export class StaleValues {
   /** Only `info`, because a degraded group would keep `up` from upgrading its agents. */
   problems: MemberProblem[] = [];

@@ -1,19 +1,20 @@
 /**
- * Finds composite values that carry a version (upgrade/catalogs.ts) which their type has lost.
- * An earlier pgorbit has left them when it upgraded from 15.20 to 18.6. That release reads them, and 18.7
- * refuses to.
+ * Finds *stale* composite values, which carry a version (catalogs.ts) that their type has lost.
+ * pgorbit 0.2.0 has left them when it upgraded from PostgreSQL 15.20 to 18.6. That release of
+ * PostgreSQL reads them, and 18.7 refuses to.
  */
-import { errnoOf } from '../system/errors.ts';
-import { firstOf } from '../system/first-of.ts';
-import { CONFINED } from './confined.ts';
-import { foreignAuthorOf } from './foreign-code.ts';
-import { inEachDatabase } from './each-database.ts';
-import type { Sql } from './sql.ts';
-import { CONTAINED_TYPES } from './upgrade/survey.ts';
+import { errnoOf } from '../../system/errors.ts';
+import { firstOf } from '../../system/first-of.ts';
+import { CONFINED } from '../confined.ts';
+import { foreignAuthorOf } from '../foreign-code.ts';
+import { inEachDatabase } from '../each-database.ts';
+import type { Sql } from '../sql.ts';
+import { CONTAINED_TYPES } from './survey.ts';
 
+/** Needed after major upgrades by 0.2.0: the code of the problem, and the kind of its event. */
 export const STALE_VALUES = 'composite-values-stale';
 
-export interface StaleColumn {
+interface StaleColumn {
   database: string;
   /** The qualified name, quoted for SQL. */
   name: string;
@@ -86,7 +87,7 @@ const sampleOf = ({ table, column, composites }: Column): string => `
     call pg_temp.confined(owner, 'insert into pg_temp.found select from pg_temp.stale');
   end $$`;
 
-/** Changes nothing, but needs a primary. */
+/** Needed after major upgrades by 0.2.0. It changes nothing, but needs a primary. */
 export const findStaleValues = (open: (database: string) => Sql): Promise<StaleColumn[]> =>
   inEachDatabase(open, staleIn);
 
@@ -110,7 +111,7 @@ async function staleIn(sql: Sql, database: string): Promise<StaleColumn[]> {
   return found;
 }
 
-/** `columns` must not be empty. Pure. */
+/** Needed after major upgrades by 0.2.0. `columns` must not be empty. Pure. */
 export function describeStale(columns: readonly StaleColumn[]): { message: string; hint: string } {
   const { database } = columns[0]!;
   const first = columns.filter((one) => one.database === database).slice(0, 3);

@@ -1,7 +1,7 @@
 /**
- * Earlier releases let a restored copy write to the folder of its source. The highest timeline
- * of such a folder need not be the cluster's present, so neither a restore nor retention may assume
- * that.
+ * What repositories need because of earlier releases. Up to 0.2.0, a restored copy could write to the
+ * folder of its source. The highest timeline of such a folder need not be the cluster's present, so
+ * neither a restore nor retention may assume that.
  */
 import type { BackupInfo } from '../contract/backups.ts';
 import { PgorbitError } from '../system/errors.ts';
@@ -15,13 +15,13 @@ import {
 } from '../wal/history.ts';
 import { readComplete } from './archive/complete.ts';
 import { withExactEnd } from './archive/end.ts';
-import { readDescriptions, readTimelines } from './holdings.ts';
+import { readTimelines } from './holdings.ts';
 import { generationIn } from './incremental/lineage.ts';
 import { ifDamaged } from './info.ts';
-import { foreignAmong, recordedTimelines } from './origins.ts';
+import { foreignAmong, readOrigin, recordedTimelines } from './origins.ts';
 import { readOwner } from './owner.ts';
 import type { SystemFolder } from './repository.ts';
-import { abandonmentIn, timelineOf } from './restore/abandoned.ts';
+import { abandonmentIn } from './restore/abandoned.ts';
 import { isSameHistory } from './restore/copy-note.ts';
 import type { Target } from './restore/target.ts';
 import { chainOf } from './verify.ts';
@@ -143,12 +143,16 @@ async function archiveEnd(
 const SETTLE =
   "`pgorbit backup rm BACKUP` removes the copy's backups; if the newest timeline is the cluster's own, run `pgorbit backup --take-over` there";
 
+/** Needed for folders that copies of releases up to 0.2.0 have written to: whether this is one. */
 export const hasRivals = async (
   system: SystemFolder,
   infos: readonly BackupInfo[],
 ): Promise<boolean> => (await readRivalry(system, infos)) !== null;
 
-/** @throws `unsafe` if it is not known which history is the cluster's */
+/**
+ * Needed for folders that copies of releases up to 0.2.0 have written to.
+ * @throws `unsafe` if it is not known which history is the cluster's
+ */
 export async function refusePruningRivals(
   system: SystemFolder,
   infos: readonly BackupInfo[],
@@ -159,28 +163,31 @@ export async function refusePruningRivals(
 }
 
 /**
- * The target, on the history that it means. A time before a copy took over means its source.
+ * Needed for folders that copies of releases up to 0.2.0 have written to.
  * @param wanted the label of a backup, or `latest`
- * @throws `unsafe` if two histories could be meant
+ * @throws `unsafe` if the target could mean two histories
  */
-export async function targetIn(
+export async function refuseAmbiguousTarget(
   system: SystemFolder,
+  infos: readonly BackupInfo[],
   wanted: string,
-  target: Target,
-): Promise<Target> {
-  const { infos } = await readDescriptions(system);
+  { timeline }: Target,
+): Promise<void> {
   const found = await readRivalry(system, infos);
-  if (found !== null) {
-    const isNamed = wanted !== 'latest' && !found.misfits.includes(wanted);
-    if (target.timeline === undefined || (found.sharesNumber && !isNamed))
-      throw new PgorbitError('unsafe', found.text, {
-        hint: `name the one that you mean: \`pgorbit restore BACKUP --timeline NUMBER\`. ${SETTLE}`,
-      });
-  }
-  if (target.kind !== 'time' || target.timeline !== undefined) return target;
-  const from = (await readOwner(system))?.takeovers?.find(({ at }) => at > target.ms)?.from;
-  if (from === undefined) return target;
-  const { histories } = await readTimelines(system, infos);
-  const before = histories.filter(({ timeline }) => timeline <= from);
-  return { ...target, timeline: timelineOf(before, { ms: target.ms })?.timeline ?? from };
+  if (found === null) return;
+  const isNamed = wanted !== 'latest' && !found.misfits.includes(wanted);
+  if (timeline === undefined || (found.sharesNumber && !isNamed))
+    throw new PgorbitError('unsafe', found.text, {
+      hint: `name the one that you mean: \`pgorbit restore BACKUP --timeline NUMBER\`. ${SETTLE}`,
+    });
+}
+
+/**
+ * Needed for archivers up to 0.2.0, which record neither restore points nor origins: since when both
+ * are recorded, in milliseconds since 1970.
+ */
+export async function pointsRecordedSince(system: SystemFolder): Promise<number> {
+  const recorded = await recordedTimelines(system);
+  const first = recorded.size === 0 ? null : await readOrigin(system, Math.min(...recorded));
+  return first?.at ?? Infinity;
 }

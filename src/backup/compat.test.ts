@@ -8,7 +8,7 @@ import { claimSystem, readOwner, takeOverSystem, type Writer } from './owner.ts'
 import { pruneBackups, removeBackup } from './remove.ts';
 import { openRepository, SystemFolder } from './repository.ts';
 import { copyNote, partialNote } from './restore/copy-note.ts';
-import { targetIn } from './rivals.ts';
+import { targetIn } from './restore/locate.ts';
 import { described } from './testing/described.ts';
 
 const FORK = '1\t0/300000\tno recovery target specified';

@@ -1,8 +1,8 @@
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { TestPostgres } from '../wal/testing/postgres.ts';
-import { CONFINED } from './confined.ts';
-import { findStaleValues } from './stale-values.ts';
-import { DROP_COLUMN_VERSIONS } from './upgrade/catalogs.ts';
+import { TestPostgres } from '../../wal/testing/postgres.ts';
+import { CONFINED } from '../confined.ts';
+import { findStaleValues } from './compat.ts';
+import { DROP_COLUMN_VERSIONS } from './catalogs.ts';
 
 let server: TestPostgres;
 beforeAll(
