@@ -12,7 +12,7 @@
 import type { GroupStatus, RepositoryStatus } from '../model/api.ts';
 import type { ArchiveRecord, GroupRecord } from '../model/record.ts';
 import type { NamedRepository } from '../model/restore.ts';
-import type { GroupSpec, RepositorySpec } from '../model/spec.ts';
+import type { GroupSpec } from '../model/spec.ts';
 
 /** A group's spec or status. */
 interface Group {
@@ -30,12 +30,12 @@ export function repositoryStatusFields(
   repositories: RepositoryStatus[],
 ): Pick<GroupStatus, 'archive' | 'backups' | 'restorable' | 'repositories'> {
   const { archive = null, backups } = repositories[0] ?? {};
-  const verdicts = repositories.map(({ restorable }) => restorable);
+  const verdicts = new Set(repositories.map(({ restorable }) => restorable));
   return {
     archive,
     ...(backups && { backups }),
     // One repository that can be restored is enough, and one whose state is unknown may be.
-    restorable: verdicts.includes(true) || (verdicts.includes(null) ? null : false),
+    restorable: verdicts.has(true) || (verdicts.has(null) ? null : false),
     ...(repositories.length > 1 && { repositories }),
   };
 }
@@ -81,13 +81,11 @@ export function parseArchiverId(id: string): { group: string; index: number } {
   return { group, index: Number(index) };
 }
 
-export const asNamed = ({ archive: { to, packing } }: RepositorySpec): NamedRepository => ({
-  to,
-  ...(packing?.keyFile != null && { keyFile: packing.keyFile }),
-});
-
 export const namedRepositories = (group: GroupSpec | undefined): NamedRepository[] =>
-  repositoriesOf(group).map(asNamed);
+  archivesOf(group).map(({ to, packing }) => ({
+    to,
+    ...(packing?.keyFile != null && { keyFile: packing.keyFile }),
+  }));
 
 /**
  * The options of a restore that reads the group's only repository, or chooses among several.

@@ -13,7 +13,12 @@ type Start = (repository: string, signal: AbortSignal) => Promise<unknown>;
 /** `branch rm` and a member's stop wait for these. The inputs suffice to open the repository. */
 const STARTS: Record<string, Start> = {
   'a branch': (repository, signal) => {
-    const job = { home: repository, cluster: 'shop', repository, target: 'latest' };
+    const job = {
+      home: repository,
+      cluster: 'shop',
+      source: { repo: repository },
+      target: 'latest',
+    };
     return startJob('branch', job as RestoreJob, signal).result;
   },
   'a restore in place': (repository, signal) => {

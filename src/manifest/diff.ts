@@ -12,7 +12,6 @@ import type {
   MemberSpec,
   Retention,
   VolumeSpec,
-  RepositorySpec,
 } from '../model/spec.ts';
 import type { Change } from '../model/change.ts';
 import type { NotifyTarget } from '../model/notify.ts';
@@ -26,7 +25,7 @@ import { needsCollector } from '../engine/settings.ts';
 import { logFields, memoryText } from './group-keys.ts';
 import { shareText, sharingOf } from './sizing.ts';
 import { same } from '../system/same.ts';
-import { hasSeveral, repositoriesOf } from '../contract/repositories.ts';
+import { hasSeveral, placesOf, repositoriesOf, repositoryAt } from '../contract/repositories.ts';
 
 export { formatChanges } from './change.ts';
 export type { Change };
@@ -492,13 +491,11 @@ const repositoryFields = ({
 /** Entries are compared by their place, so that a new order changes only the list itself. */
 function listChanges(b: GroupSpec, a: GroupSpec): Change[] {
   const compare = fieldsOf('group', a.name);
-  const [before, after] = [repositoriesOf(b), repositoriesOf(a)];
-  const places = (all: RepositorySpec[]): string =>
-    all.map(({ archive }) => archive.to).join(', ') || 'none';
+  const places = (group: GroupSpec): string => placesOf(group).join(', ') || 'none';
   return [
-    ...compare('backup.to', places(before), places(after)),
-    ...after.flatMap((to) => {
-      const from = before.find(({ archive }) => archive.to === to.archive.to);
+    ...compare('backup.to', places(b), places(a)),
+    ...repositoriesOf(a).flatMap((to) => {
+      const from = repositoryAt(b, to.archive.to);
       const wanted = repositoryFields(to);
       return Object.entries(from === undefined ? {} : repositoryFields(from)).flatMap(
         ([field, value]) =>

@@ -33,7 +33,6 @@ import { leaveCluster } from '../../decide/group/leave.ts';
 import { withoutLostMachines, type Machines } from '../../decide/group/lost-machines.ts';
 import type { ReportRequest } from '../../contract/reports.ts';
 import { archiversOf } from '../../contract/repositories.ts';
-import { MOST_REPOSITORIES } from '../../model/backups.ts';
 import { volumeNamed } from '../../contract/volumes.ts';
 
 /** The number of attempts to write an operation into a record that changes concurrently. */
@@ -258,7 +257,7 @@ export class Decider {
   /**
    * The last report of the host that archives the group's WAL; null if it is missing or too old.
    */
-  archive(group: string, index = 0): ArchiveReport | null {
+  archive(group: string, index: number): ArchiveReport | null {
     const host = archiversOf(this.#options.view.groups.get(group)?.record)[index]?.host ?? null;
     const said = host === null ? undefined : this.#archives.get(group)?.get(`${index} ${host}`);
     return said !== undefined && this.#options.clock.now() - said.at <= FRESH_MS
@@ -479,10 +478,7 @@ export class Decider {
       silentBefore: this.#silentBefore,
       addresses,
       usage: this.#options.usage(group.name),
-      archive: this.archive(group.name),
-      otherArchives: Array.from({ length: MOST_REPOSITORIES - 1 }, (_, i) =>
-        this.archive(group.name, i + 1),
-      ),
+      archives: archiversOf(record).map((_, index) => this.archive(group.name, index)),
       site: this.#options.site(group.name),
       ...this.#stopping(spec, group),
     };

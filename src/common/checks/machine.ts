@@ -35,7 +35,7 @@ import { changedProxies } from '../../decide/cluster/routers.ts';
 import { faultOf, findPgBouncer, requirePgBouncer } from '../../engine/pgbouncer.ts';
 import { readOwnCertificate } from '../identity/own-certificate.ts';
 import { readWebhook } from '../notify/webhook.ts';
-import { repositoriesOf } from '../../contract/repositories.ts';
+import { archivesOf } from '../../contract/repositories.ts';
 
 export interface CheckInput {
   home: string;
@@ -252,18 +252,18 @@ async function checkVolume(
  */
 async function checkKeys({ before, after, hosts }: CheckInput, notes: string[]): Promise<void> {
   const all = Object.values(after.groups).flatMap((group) =>
-    repositoriesOf(group).map(({ archive }) => ({ ...group, archive })),
+    archivesOf(group).map((archive) => ({ group, archive })),
   );
-  for (const { name, archive, members } of all) {
+  for (const { group, archive } of all) {
     const file = archive.packing?.keyFile;
-    const users = archive.hosts ?? Object.values(members).map(({ host }) => host);
+    const users = archive.hosts ?? Object.values(group.members).map(({ host }) => host);
     const host = users.find((one) => hosts.includes(one));
     if (!file || host === undefined) continue;
     await readKey(file)
       .then(requireUnexposed)
       .catch((error: unknown) => {
-        const earlier = repositoriesOf(before?.groups[name]);
-        if (!earlier.some((one) => one.archive.packing?.keyFile === file)) throw error;
+        const earlier = archivesOf(before?.groups[group.name]);
+        if (!earlier.some(({ packing }) => packing?.keyFile === file)) throw error;
         const { code, message, hint } = toReport(error);
         notes.push(
           code === 'unsafe'

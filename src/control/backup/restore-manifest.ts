@@ -13,7 +13,7 @@ import { archiveAt, archivedTo } from '../../jobs/repository.ts';
 import { primaryIn, restoreInto } from './restore.ts';
 import { makeWay } from './restoring.ts';
 import type { StoredBackup, StoredOptions } from '../../jobs/stored.ts';
-import { asNamed, choiceOf, repositoriesOf } from '../../contract/repositories.ts';
+import { isArchived, namedRepositories } from '../../contract/repositories.ts';
 import { findTwins } from './twins.ts';
 
 export interface ManifestRestore extends Wanted {
@@ -60,7 +60,7 @@ export async function restoreManifest(
   // A cluster of another name, or with another repository, has a folder of its own.
   const continues = ({ system, info }: StoredBackup): boolean =>
     info.cluster === spec.cluster &&
-    (spec.groups[info.group]!.archive === null ||
+    (!isArchived(spec.groups[info.group]) ||
       archiveAt(spec, system.store.where, control.cwd) !== undefined);
   const twins = await findTwins(control, options, spec, request.takeOver ? chosen : []);
   const outcome = await restoreInto(control, manifest, chosen, {
@@ -107,7 +107,8 @@ async function chooseFor(
   group: GroupSpec,
 ): Promise<Chosen> {
   const { name, sharding } = group;
-  const choice = (options.repo ?? control.env['PGORBIT_BACKUPS']) ? {} : choiceOf(group);
+  const repositories = namedRepositories(group);
+  const chooses = !(options.repo ?? control.env['PGORBIT_BACKUPS']) && repositories.length > 1;
   const repo = options.repo ?? (control.env['PGORBIT_BACKUPS'] || archivedTo(spec, name).where);
   const named = archiveAt(spec, repo, control.cwd, name);
   const keyFile = options.keyFile ?? named?.packing?.keyFile ?? undefined;
@@ -115,15 +116,11 @@ async function chooseFor(
     { ...control, wantedCluster: control.wantedCluster ?? spec.cluster },
     {
       ...options,
-      ...(choice.among ? choice : { repo, keyFile }),
+      ...(chooses ? { among: repositories } : { repo, keyFile }),
       ...(sharding === undefined && { group: name }),
     },
     wanted,
-    choice.among
-      ? []
-      : repositoriesOf(group)
-          .map(asNamed)
-          .filter(({ to }) => to !== named?.to),
+    chooses ? [] : repositories.filter(({ to }) => to !== named?.to),
   );
   const [has, needs] = [
     chosen.parts.map(({ info }) => info.group),

@@ -30,7 +30,7 @@ import { run } from '../../system/programs.ts';
 import { renderUnit, type UnitFacts } from './systemd-unit.ts';
 import { unitPath } from './unit-path.ts';
 import { withGivenPath } from '../../system/paths/search-path.ts';
-import { repositoriesOf } from '../../contract/repositories.ts';
+import { archivesOf } from '../../contract/repositories.ts';
 
 export interface Unit {
   name: string;
@@ -153,7 +153,7 @@ function foldersOf(
       const path = volume?.path ?? member.path;
       if (path !== null && !volume?.traits.hasMemberImages) needs.add(path);
     }
-    for (const { archive } of repositoriesOf(group))
+    for (const archive of archivesOf(group))
       if (archive.to.startsWith('/') && (archive.hosts?.includes(host) ?? members.length > 0))
         wants.add(archive.to);
   }

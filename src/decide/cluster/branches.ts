@@ -5,7 +5,7 @@ import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { volumeSpecOf } from '../group/on-volume.ts';
 import { chooseMember, groupAmong } from './names.ts';
-import { archiversOf } from '../../contract/repositories.ts';
+import { archiversOf, placesOf } from '../../contract/repositories.ts';
 
 /**
  * A clone needs the host of its member, and a backup one that is known to reach the repository.
@@ -50,7 +50,8 @@ export function placeBranch(
   const primary = record.members[record.primary ?? ''] ?? members[0]!;
   const volume = volumeSpecOf(spec, group, primary);
   const mayClone = wanted.at === null && volume?.traits.hasMemberImages === false;
-  const archiver = archiversOf(record).find(({ to }) => to === group.archive?.to) ?? record.archive;
+  const archivers = archiversOf(record);
+  const archiver = archivers.find(({ to }) => to === placesOf(group)[0]) ?? archivers[0];
   return {
     group: name,
     from: null,

@@ -86,7 +86,7 @@ describe('the archiving host', () => {
   it('is kept if its agent is silent for a moment', () => {
     const s = scene();
     archiveOf(s);
-    s.archive = said();
+    s.archives = [said()];
     s.quiet('n2');
     expect(pass(s, HOST_LOST_MS - 1000)).toMatchObject({ epoch: 1, host: 'h2', begun: true });
   });
@@ -95,9 +95,9 @@ describe('the archiving host', () => {
     const s = scene();
     archiveOf(s);
     s.quiet('n2');
-    s.archive = said();
+    s.archives = [said()];
     s.decide();
-    s.archive = null;
+    s.archives = [null];
     expect(pass(s, HOST_LOST_MS)).toMatchObject({ epoch: 2, host: 'h3', begun: true });
     // Archiving does not move back when the agent of h2 returns.
     s.report('n2', {});
@@ -115,13 +115,13 @@ describe('the archiving host', () => {
     const s = scene();
     archiveOf(s);
     const error = { code: 'no-such-backup', message: 'it is not mounted' } as const;
-    s.archive = said({ state: 'waiting', lsn: null, error });
+    s.archives = [said({ state: 'waiting', lsn: null, error })];
     expect(pass(s, UNUSABLE_MS - 1000)).toMatchObject({ host: 'h2' });
     expect(pass(s, 2000)).toMatchObject({ epoch: 2, host: 'h3', attempts: 1 });
-    s.archive = said({ host: 'h3', epoch: 2, state: 'waiting', lsn: null, error });
+    s.archives = [said({ host: 'h3', epoch: 2, state: 'waiting', lsn: null, error })];
     expect(pass(s, UNUSABLE_MS + 2000)).toMatchObject({ host: 'h3' });
     expect(pass(s, UNUSABLE_MS)).toMatchObject({ epoch: 3, host: 'h1', attempts: 2 });
-    s.archive = said({ host: 'h1', epoch: 3 });
+    s.archives = [said({ host: 'h1', epoch: 3 })];
     expect(pass(s, 2000)).toMatchObject({ host: 'h1', attempts: 0, begun: true });
   });
 
@@ -130,7 +130,7 @@ describe('the archiving host', () => {
     (code) => {
       const s = scene();
       archiveOf(s);
-      s.archive = said({ state: 'waiting', lsn: null, error: { code, message: 'not here' } });
+      s.archives = [said({ state: 'waiting', lsn: null, error: { code, message: 'not here' } })];
       expect(pass(s, UNUSABLE_MS + 1000)).toMatchObject({ epoch: 2, host: 'h3' });
     },
   );
@@ -138,14 +138,14 @@ describe('the archiving host', () => {
   it('is kept when the disk is full, since another host would not help', () => {
     const s = scene();
     archiveOf(s);
-    s.archive = said({ state: 'waiting', error: { code: 'volume-full', message: 'no room' } });
+    s.archives = [said({ state: 'waiting', error: { code: 'volume-full', message: 'no room' } })];
     expect(pass(s, 60_000)).toMatchObject({ epoch: 1, host: 'h2' });
   });
 
   it('gets a new epoch with every new repository, even if archiving was off in between', () => {
     const s = scene();
     archiveOf(s);
-    s.archive = said();
+    s.archives = [said()];
     expect(archiveOf(s)).toMatchObject({ begun: true });
     s.spec.archive = settings({ to: '/srv/other' });
     expect(archiveOf(s)).toMatchObject({ epoch: 2, to: '/srv/other', begun: false });
@@ -172,7 +172,7 @@ describe('the source of archived WAL', () => {
 
   it('is not a logger that lacks the WAL that has to be archived next', () => {
     const s = scene();
-    s.archive = said({ lsn: '0/100' });
+    s.archives = [said({ lsn: '0/100' })];
     archiveOf(s);
     s.report('n3', { oldest: '0/200' });
     expect(names(pass(s, 7000))[0]).toBe('n1');
@@ -232,8 +232,7 @@ describe('several repositories', () => {
     const s = scene();
     listing(s, '/a', '/b');
     const error = { code: 'permission', message: 'no' } as const;
-    s.archive = said();
-    s.otherArchives = [said({ epoch: 2, state: 'waiting', error })];
+    s.archives = [said(), said({ epoch: 2, state: 'waiting', error })];
     pass(s, UNUSABLE_MS + 2_000);
     expect(archiversOf(s.record)).toMatchObject([
       { host: 'h2', epoch: 1 },

@@ -8,7 +8,7 @@ import { same } from '../../system/same.ts';
 import { FRESH_MS, isMember, lsnNumber, streams, type Context } from './context.ts';
 import { endpoint } from './goals.ts';
 import { awaitsNews } from './news.ts';
-import { archiversOf, repositoriesOf } from '../../contract/repositories.ts';
+import { archiverFields, archiversOf, archivesOf } from '../../contract/repositories.ts';
 
 /**
  * How long the archiving host's agent may be silent before another host takes over. This is long
@@ -43,7 +43,7 @@ const HERE_ALONE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 
 export function archive(context: Context): boolean {
   const before = archiversOf(context.record);
-  const wanted = repositoriesOf(context.spec).map((one) => one.archive);
+  const wanted = archivesOf(context.spec);
   const isFree = ({ to }: ArchiveRecord): boolean => !wanted.some((one) => one.to === to);
   const after = [...before];
   const used = new Set<number>();
@@ -58,18 +58,13 @@ export function archive(context: Context): boolean {
   }
   for (const [index, record] of after.entries()) if (!used.has(index)) after[index] = off(record);
   if (same(after, before)) return false;
-  setArchivers(context, after);
+  context.change(archiverFields(after));
   for (const [index, record] of after.entries()) {
     const former = before[index] ?? null;
     if (record.host !== former?.host || record.epoch !== former.epoch)
       tell(context, former, record);
   }
   return true;
-}
-
-function setArchivers(context: Context, [first, ...others]: ArchiveRecord[]): void {
-  if (first !== undefined)
-    context.change({ archive: first, ...(others.length > 0 && { otherArchives: others }) });
 }
 
 /** Higher than all, because a repository may have had another of the group's archivers before. */
@@ -133,17 +128,8 @@ export function archiveSuccessor(context: Context, change: Omit<Succession, 'at'
     const successions = [...(before.successions ?? []), latest].slice(-SUCCESSIONS_KEPT);
     return { ...before, epoch, sources: [], successions, needsBackup: true };
   };
-  setArchivers(
-    context,
-    all.map((one) => (one.host === null ? one : continued(one))),
-  );
+  context.change(archiverFields(all.map((one) => (one.host === null ? one : continued(one)))));
 }
-
-/** The last report of each archiver, by index. */
-export const archiveReports = ({ input }: Context): (ArchiveReport | null)[] => [
-  input.archive ?? null,
-  ...(input.otherArchives ?? []),
-];
 
 /** The archiver's last report; null unless it matches the currently assigned host and epoch. */
 function reported(
@@ -151,7 +137,7 @@ function reported(
   before: ArchiveRecord | null,
   index: number,
 ): ArchiveReport | null {
-  const report = archiveReports(context)[index] ?? null;
+  const report = context.input.archives?.[index] ?? null;
   return before !== null && report?.host === before.host && report.epoch === before.epoch
     ? report
     : null;

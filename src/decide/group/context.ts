@@ -66,10 +66,8 @@ export interface DecisionInput {
   abandoned?: readonly string[];
   /** The hosts that are about to shut down. Absent unless the group can go on without them. */
   stopping?: readonly string[];
-  /** The last report about archiving, unless it is too old. */
-  archive?: ArchiveReport | null;
-  /** The same for the record's `otherArchives`. */
-  otherArchives?: (ArchiveReport | null)[];
+  /** The last report of each archiver, by index; null if it is missing or too old. */
+  archives?: readonly (ArchiveReport | null)[];
   /** This cluster's role as one of two sites; null if it has no second site. */
   site: SiteView | null;
   /** The operations of the whole cluster. Only requests get them: a failover waits for none. */

@@ -1,8 +1,7 @@
 /** Which repositories must have the last WAL before a restore in place gives up the present data. */
 import type { ArchiveReport } from '../../model/report.ts';
-import { archiverIndex, repositoriesOf } from '../../contract/repositories.ts';
+import { archiverIndex, placesOf } from '../../contract/repositories.ts';
 import { isDelta, type PreparedData, type Restore } from '../../model/restore.ts';
-import { archiveReports } from './archive.ts';
 import type { Context } from './context.ts';
 
 /** The group's repositories whose archivers are not as wanted. */
@@ -10,9 +9,9 @@ export const archivesWithout = (
   context: Context,
   isAsWanted: (report: ArchiveReport | null) => boolean,
 ): string[] =>
-  repositoriesOf(context.spec).flatMap(({ archive: { to } }) => {
+  placesOf(context.spec).flatMap((to) => {
     const index = Math.max(0, archiverIndex(context.record, to));
-    return isAsWanted(archiveReports(context)[index] ?? null) ? [] : to;
+    return isAsWanted(context.input.archives?.[index] ?? null) ? [] : to;
   });
 
 /**
@@ -28,7 +27,7 @@ export function missedByDelta(
   lacking: readonly string[],
 ): readonly string[] {
   if (!isDelta(source)) return [];
-  const all = repositoriesOf(context.spec).map(({ archive }) => archive.to);
+  const all = placesOf(context.spec);
   const read = prepared?.repository ?? source.repository;
   if (prepared?.target?.text === 'latest') {
     if (all.includes(read)) return lacking.filter((to) => to === read);

@@ -170,8 +170,10 @@ describe('a delta restore', () => {
       scene.input = () =>
         ({
           ...input(),
-          archive: { ...a, ...END, error: null, ...ofA },
-          otherArchives: [{ ...b, timeline: 1, lsn: '0/800', error, ...ofB }],
+          archives: [
+            { ...a, ...END, error: null, ...ofA },
+            { ...b, timeline: 1, lsn: '0/800', error, ...ofB },
+          ],
         }) as never;
       ask(scene, DELTA);
       const report = ready(scene.record!.restore!.timeline);

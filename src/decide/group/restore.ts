@@ -22,9 +22,8 @@ import { hasStopped, writersOf } from './restore-goals.ts';
 import { withTimelines } from './timelines.ts';
 import { changeSystem, haveReplayed, mayStop, whyUpgradeFails } from './upgrade.ts';
 import { arePromisesAFence, voterSets } from './witnesses.ts';
-import { repositoriesOf } from '../../contract/repositories.ts';
+import { archivesOf } from '../../contract/repositories.ts';
 import type { ArchiveReport } from '../../model/report.ts';
-import { archiveReports } from './archive.ts';
 import { archivesWithout, missedByDelta } from './restore-archives.ts';
 
 /** How long the preparing agent may be silent, and prepared data wait for the user's command. */
@@ -173,7 +172,7 @@ function awaitWriters(context: Context, restore: Restore): boolean {
   if (isUpgrade && (end === null || !haveReplayed(context, restore, end))) return false;
   const missed = missedByDelta(context, restore, restore.prepared, lacking);
   const overwritesEnd = end !== null && missed.length > 0;
-  const flushMs = Math.max(0, ...repositoriesOf(context.spec).map((one) => one.archive.flushMs));
+  const flushMs = Math.max(0, ...archivesOf(context.spec).map((one) => one.flushMs));
   if (!isArchived && waited < (overwritesEnd ? DELTA_ARCHIVE_MS : ARCHIVE_MS) + flushMs)
     return false;
   if (overwritesEnd)
@@ -192,7 +191,7 @@ function awaitWriters(context: Context, restore: Restore): boolean {
       kind: 'restore-unarchived',
       operation: restore.id,
       message:
-        lacking.length < repositoriesOf(context.spec).length
+        lacking.length < archivesOf(context.spec).length
           ? `${lacking.join(' and ')} may lack the last WAL from before the ${purposeIn(context)}; another repository has it`
           : `the archive may lack the last WAL from before the ${purposeIn(context)}; ${isDelta(restore.source) ? 'only the data that other members keep may' : 'the kept data'} have it`,
     });
@@ -228,7 +227,7 @@ function giveUp(context: Context, restore: Restore, end: WalPosition | null): vo
     end?.timeline ??
     Math.max(
       record.timelines.at(-1)?.timeline ?? 1,
-      ...archiveReports(context).map((one) => one?.timeline ?? 1),
+      ...(context.input.archives ?? []).map((one) => one?.timeline ?? 1),
     );
   const purpose = purposeOf(restore.source);
   // The history of the old system notes where that system was left.

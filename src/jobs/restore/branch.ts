@@ -6,14 +6,11 @@ import { restoreIfRoom } from './restore-copy.ts';
 import { chooseRestore } from './choose.ts';
 import type { Control } from '../../common/control.ts';
 import type { EngineSpec } from '../../model/spec.ts';
-import type { NamedRepository } from '../../model/restore.ts';
+import type { StoredOptions } from '../stored.ts';
 
 export interface RestoreJob {
   home: string;
-  repository: string;
-  keyFile: string | undefined;
-  /** Takes the place of the last two if the group has several repositories. */
-  among?: NamedRepository[];
+  source: StoredOptions;
   /** The name of the database system's folder in the repository. */
   cluster: string;
   target: string;
@@ -28,9 +25,7 @@ export interface Restored {
 }
 
 export async function restoreBranch(control: Control, job: RestoreJob): Promise<Restored> {
-  const { repository: repo, keyFile, among } = job;
-  const options = among ? { among } : { repo, keyFile };
-  const { parts, target } = await chooseRestore(control, options, {
+  const { parts, target } = await chooseRestore(control, job.source, {
     backup: 'latest',
     to: job.target,
   });

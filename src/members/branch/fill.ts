@@ -19,7 +19,7 @@ import { canClone, copyOf, type CopySource } from '../postgres/copy-of.ts';
 import { describeCopy } from '../postgres/steps/attach-copy.ts';
 import type { BranchContext, OnStep } from './context.ts';
 import { startJob } from '../../jobs/start.ts';
-import { choiceOf, repositoriesOf } from '../../contract/repositories.ts';
+import { archivesOf, isArchived, choiceOf } from '../../contract/repositories.ts';
 
 /** Longer than the pause between two flushes of an archive in S3. */
 const ARCHIVED_MS = 20_000;
@@ -52,7 +52,7 @@ export async function findSource(
   const record = context.recordOf(group);
   if (spec === undefined || record === undefined)
     throw new PgorbitError('no-such-group', `the cluster has no group ${group}`);
-  if (at !== null && !spec.archive)
+  if (at !== null && !isArchived(spec))
     throw new PgorbitError(
       'usage',
       `group ${group} has no archive, and so no past to branch from`,
@@ -123,7 +123,7 @@ async function serverOf(
 
 /** Whether the present data come from the newest backup and the archive, if there is a backup. */
 export const prefersBackup = ({ from }: Pick<BranchFile, 'from'>, source: Source): boolean =>
-  source.volume === null && from === null && Boolean(source.spec.archive);
+  source.volume === null && from === null && isArchived(source.spec);
 
 /** Prefers a clone, then a backup, which puts no load on a member, and then a base backup. */
 export async function fill(
@@ -147,14 +147,10 @@ export async function fill(
   };
   /** @param places the repositories that may be used; by default all */
   const restore = async (target: string, places?: string[]): Promise<Filled> => {
-    const among = choiceOf(source.spec).among?.filter((one) => places?.includes(one.to) ?? true);
-    const { to, packing } = source.spec.archive!;
     await volume.createMember(copy.place.dir, marker);
     const job = {
       home: context.home,
-      repository: to,
-      keyFile: packing?.keyFile ?? undefined,
-      ...(among && { among }),
+      source: choiceOf(source.spec, places),
       cluster: `${context.cluster}-${file.group}-${source.record.systemIdentifier}`,
       target,
       engine: engineOf(context.documents().document.spec, source.record),
@@ -202,9 +198,9 @@ async function awaitArchived(
     .query<{ lsn: string }>('select pg_current_wal_flush_lsn()::text as lsn')
     .finally(() => sql.close());
   for (const end = performance.now() + ARCHIVED_MS; performance.now() < end;) {
-    const places = repositoriesOf(context.status()?.groups.find(({ name }) => name === group))
-      .filter(({ archive: { lsn } }) => lsn !== null && parseLsn(lsn) >= parseLsn(now!.lsn))
-      .map(({ archive }) => archive.to);
+    const places = archivesOf(context.status()?.groups.find(({ name }) => name === group))
+      .filter(({ lsn }) => lsn !== null && parseLsn(lsn) >= parseLsn(now!.lsn))
+      .map(({ to }) => to);
     if (places.length > 0) return places;
     await sleep(100, signal);
     signal.throwIfAborted();

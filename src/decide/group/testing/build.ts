@@ -148,8 +148,7 @@ export class Scene {
   shares: Record<string, number> = {};
   /** Takes the place of `shares`. */
   usage: GroupUsage | null = null;
-  archive: ArchiveReport | null = null;
-  otherArchives: (ArchiveReport | null)[] = [];
+  archives: (ArchiveReport | null)[] = [];
   site: DecisionInput['site'] = null;
   /** What runs outside the group, apart from the hand-over in `site`. */
   stores: Partial<Stores> = {};
@@ -213,8 +212,7 @@ export class Scene {
       leaderFor: this.now - this.#ledSince,
       addresses: { h1: '127.0.0.1' },
       usage: this.usage ?? usageWith(this.shares, this.record),
-      archive: this.archive,
-      otherArchives: this.otherArchives,
+      archives: this.archives,
       site: this.site,
       stopping: this.stopping,
       running: this.operations(),
