@@ -120,7 +120,7 @@ export const EVENT = format({
     group: textOrNull,
     member: textOrNull,
     level: oneOf('info', 'warning', 'error'),
-    kind: text,
+    kind: word<OrbitEvent['kind']>(),
     message: text,
     operation: textOrNull,
     count: optional(number),

@@ -1,4 +1,5 @@
 /** What an agent observes about a member and reports to the leading agent. */
+import type { ProblemCode } from '../system/event-kinds.ts';
 import { backupStatus } from './backups.ts';
 import { diskReport } from './disk.ts';
 import { errorOrNull } from './error.ts';
@@ -65,7 +66,7 @@ export type Follower = TypeOf<typeof follower>;
  */
 export const memberProblem = object({
   /** A stable identifier for scripts. It is also the `kind` of the problem's event. */
-  code: text,
+  code: word<ProblemCode>(),
   /**
    * `warning`: the group is impaired, and counts as degraded. `info`: the condition may be
    * intentional.

@@ -4,6 +4,7 @@ import { down, memberSpec, reportOn, Scene } from '../decide/group/testing/build
 import type { MemberReport } from '../model/report.ts';
 import type { MemberSpec } from '../model/spec.ts';
 import { STALL_PROBLEMS } from '../model/stall.ts';
+import type { ProblemCode } from '../system/event-kinds.ts';
 import { answer, type Answer } from './answer.ts';
 import { CHECKS } from './checks/checks.ts';
 import type { View } from './checks/view.ts';
@@ -104,7 +105,8 @@ describe('the checks that pass', () => {
   });
 
   it('on a primary on which no client can write, and on one that admits none', () => {
-    const problem = { code: 'some', level: 'warning', message: '', hint: '', since: '' } as const;
+    const code = 'of-a-later-release' as ProblemCode;
+    const problem = { code, level: 'warning', message: '', hint: '', since: '' } as const;
     const view = viewOf('n1', {}, { problems: [{ ...problem, stops: 'writes' }] });
     expect(passed(view)).toBe(`${READ_ONLY} /health /liveness /readiness`);
     expect(document(view, '/patroni').role).toBe('primary');

@@ -1,3 +1,5 @@
+import type { EventKind } from './event-kinds.ts';
+
 /** One thing that a change of the manifest has added, removed or altered. It has no secret. */
 export interface Difference {
   op: '+' | '-' | '~';
@@ -26,7 +28,7 @@ export interface OrbitEvent {
   member: string | null;
   level: 'info' | 'warning' | 'error';
   /** A stable identifier for scripts: `member-joined`, `primary-lost`, `promoted`, … */
-  kind: string;
+  kind: EventKind;
   message: string;
   /** The operation to which the event belongs, or null. */
   operation: string | null;

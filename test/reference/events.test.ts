@@ -2,11 +2,13 @@
 import { expect, it } from 'vitest';
 import type { Operation } from '../../src/model/record.ts';
 import type { Purpose } from '../../src/model/upgrade.ts';
+import { OTHER_KINDS, PROBLEM_CODES } from '../../src/system/event-kinds.ts';
 import type { OrbitEvent } from '../../src/system/event.ts';
 import { ROOT } from '../support/built.ts';
 import { eventsInTypes, type Leveled } from '../surface/from-types.ts';
 import { codeIn, rowsOf, sectionsOf, textOf } from './pages.ts';
 
+const KINDS = [...PROBLEM_CODES, ...OTHER_KINDS].sort();
 const sections = sectionsOf(textOf('docs/events.md'));
 const documented = [...sections]
   .flatMap(([heading, text]) => (heading === 'Fields' ? [] : rowsOf(text)))
@@ -16,7 +18,7 @@ const documented = [...sections]
     levels: levels!.split(', '),
   }));
 
-/** The code computes the kinds `NAME-done` and `NAME-failed`, so the compiler can't list them. */
+/** The code computes the kinds `NAME-done` and `NAME-failed`, so the compiler can't pair them with levels. */
 const ENDINGS: Record<Operation['kind'] | Purpose, { done: string[]; failed: string[] }> = {
   switchover: { done: ['info'], failed: ['warning', 'error'] },
   promote: { done: ['info'], failed: ['warning', 'error'] },
@@ -34,21 +36,26 @@ const RAISED = new Set(['disk-low', 'slot-at-risk', 'composite-values-stale']);
 const OF_DECIDER = new Set(['wal-lost', 'page-damaged']);
 
 const { events, problems } = eventsInTypes(ROOT);
+const endings = Object.entries(ENDINGS).flatMap(([name, ends]) =>
+  Object.entries(ends).map(([end, levels]) => ({ names: [`${name}-${end}`], levels })),
+);
+const isEnding = (kind: string): boolean => endings.some(({ names }) => names.includes(kind));
 const places: Leveled[] = [
-  ...events,
+  ...events.filter(({ names }) => names.length === 1 || !names.every(isEnding)),
   ...problems.flatMap(({ names, levels }) =>
     names
       .filter((name) => !OF_DECIDER.has(name))
       .map((name) => ({ names: [name], levels: RAISED.has(name) ? ['warning'] : levels })),
   ),
-  ...Object.entries(ENDINGS).flatMap(([name, endings]) =>
-    Object.entries(endings).map(([end, levels]) => ({ names: [`${name}-${end}`], levels })),
-  ),
+  ...endings,
 ];
 
 it('has every kind once, and no other', () => {
-  const kinds = new Set(places.flatMap(({ names }) => names));
-  expect(documented.map(({ kind }) => kind).sort()).toEqual([...kinds].sort());
+  expect(documented.map(({ kind }) => kind).sort()).toEqual(KINDS);
+});
+
+it('has only kinds that the code records', () => {
+  expect([...new Set(places.flatMap(({ names }) => names))].sort()).toEqual(KINDS);
 });
 
 it('has the levels of each kind', () => {
@@ -69,6 +76,7 @@ it('has the levels of each kind', () => {
 
 it('marks the kinds that are problems', () => {
   const marked = documented.filter(({ isProblem }) => isProblem).map(({ kind }) => kind);
+  expect(marked.toSorted()).toEqual(PROBLEM_CODES.toSorted());
   expect(new Set(marked)).toEqual(new Set(problems.flatMap(({ names }) => names)));
 });
 

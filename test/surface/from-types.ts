@@ -3,6 +3,7 @@ import { basename, dirname, join, resolve } from 'node:path';
 import type { CallExpression, Node, SourceFile } from 'typescript/unstable/ast';
 import * as is from 'typescript/unstable/ast/is';
 import { API, type Checker, type Type, TypeFlags } from 'typescript/unstable/sync';
+import { PROBLEM_CODES } from '../../src/system/event-kinds.ts';
 import type { Name } from './surface.ts';
 
 /** Stands for the fields of a value of the type `object`, which the compiler can't list. */
@@ -123,7 +124,10 @@ function withLevel(field: string, files: SourceFile[], checker: Checker): Levele
     const literals = variants(checker.getTypeAtLocation(node)!).flatMap((type) =>
       type.isStringLiteralType() ? [type.value] : [],
     );
-    if (literals.length > 0 || !is.isIdentifier(node)) return literals;
+    // A value that can be any kind, or any problem, is only passed on here.
+    const isPassedOn = PROBLEM_CODES.every((code) => literals.includes(code));
+    if (literals.length > 0 && !isPassedOn) return literals;
+    if (!is.isIdentifier(node)) return [];
     for (let owner = node.parent; !is.isSourceFile(owner); owner = owner.parent) {
       const { parameters = [] } = owner as { parameters?: readonly Node[] };
       const index = parameters.findIndex((parameter) => nameOf(parameter) === node.text);

@@ -1,15 +1,12 @@
 /** Every name that programs could rely on in a release still exists. */
 import { expect, test } from 'vitest';
 import { CHINESE_TITLES } from '../../src/console/page/views/events/titles.ts';
-import type { Operation } from '../../src/model/record.ts';
+import { OTHER_KINDS, PROBLEM_CODES } from '../../src/system/event-kinds.ts';
 import { ROOT } from '../support/built.ts';
 import { apiFields, commands, errorCodes, manifestKeys } from './from-files.ts';
 import { views } from './from-servers.ts';
 import { namesInTypes, UNTYPED } from './from-types.ts';
-import { missing, type Name } from './surface.ts';
-
-/** The compiler takes seconds for these. */
-let inTypes: Name[] | undefined;
+import { missing } from './surface.ts';
 
 test('commands and their options', async () => {
   expect(missing('command', await commands(ROOT))).toEqual([]);
@@ -28,7 +25,7 @@ test('fields of the API', () => {
 });
 
 test('fields of --json, routes, and event kinds except the three that were renamed', () => {
-  const names = (inTypes ??= namesInTypes(ROOT));
+  const names = namesInTypes(ROOT);
   expect.soft(names.filter(([, name]) => name === UNTYPED)).toEqual([]);
   expect.soft(missing('json', names)).toEqual([]);
   expect.soft(missing('route', names)).toEqual([]);
@@ -38,19 +35,7 @@ test('fields of --json, routes, and event kinds except the three that were renam
 });
 
 test('the console has a Chinese title for every kind of event', () => {
-  const operations: Record<Operation['kind'], 0> = {
-    switchover: 0,
-    promote: 0,
-    restart: 0,
-    reclone: 0,
-  };
-  const kinds = [
-    // The code of a member's problem is the kind of its event.
-    ...(inTypes ??= namesInTypes(ROOT)).flatMap(([place, name]) =>
-      place === 'event' || place === 'problem' ? name : [],
-    ),
-    ...Object.keys(operations).flatMap((kind) => [`${kind}-done`, `${kind}-failed`]),
-  ];
+  const kinds = [...PROBLEM_CODES, ...OTHER_KINDS];
   expect(kinds).toEqual(
     expect.arrayContaining(['promoted', 'disk-full', 'storage-silent', 'replay-paused']),
   );

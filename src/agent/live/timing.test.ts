@@ -187,7 +187,7 @@ describe('a failover', () => {
   });
 
   it('does not blame the network for a primary that refuses every login', () => {
-    const problem = { code: 'clients-refused', message: '', hint: '', since: '' };
+    const problem = { code: 'clients-refused', message: '', hint: '', since: '' } as const;
     const scene = new Watched().step(0, {
       n1: { problems: [{ ...problem, level: 'warning', stops: 'logins' }] },
     });

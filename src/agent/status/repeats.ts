@@ -3,6 +3,7 @@
  * events are written later as one, and always before a new event of their group, so that the last
  * event in the log describes the present state.
  */
+import type { EventKind } from '../../system/event-kinds.ts';
 import type { EventDraft } from '../../system/event.ts';
 
 /** So many occurrences of an event are written at once. */
@@ -28,8 +29,8 @@ interface Run {
 }
 
 /** Their messages describe one condition with figures that change. */
-const WITH_FIGURES = new Set(['disk-full', 'disk-low']);
-const WITH_NUMBERS = new Set(['server-crashed', 'volume-space']);
+const WITH_FIGURES = new Set<EventKind>(['disk-full', 'disk-low']);
+const WITH_NUMBERS = new Set<EventKind>(['server-crashed', 'volume-space']);
 
 /** An error is the same if only numbers differ, such as a process ID, an LSN or a random name. */
 const keyOf = ({ group, member, level, kind, operation, message, by }: EventDraft): string =>

@@ -162,7 +162,7 @@ describe('the status of a group', () => {
 
   it('is degraded by a problem that a user must fix, but not by one that may be intended', () => {
     const problem = {
-      code: 'replay-paused',
+      code: 'replay-paused' as const,
       level: 'warning' as const,
       message: 'replay is paused',
       hint: 'resume it',

@@ -429,7 +429,7 @@ describe('renderEvent and renderFindings', () => {
       group: 'main',
       member: null,
       level: 'error' as const,
-      kind: 'primary-lost',
+      kind: 'primary-lost' as const,
       message: 'n1 is gone',
       operation: null,
     };

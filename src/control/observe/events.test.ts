@@ -42,7 +42,7 @@ describe('events', () => {
       group: null,
       member: null,
       level: 'info' as const,
-      kind: 'k',
+      kind: 'promoted' as const,
       message: '',
       operation: null,
     });

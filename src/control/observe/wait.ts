@@ -4,6 +4,7 @@ import type { StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import type { Cluster } from '../../common/client/cluster.ts';
 import { Interrupted, type Control, type Deadline } from '../../common/control.ts';
+import { isOfFamily, type EventKind } from '../../system/event-kinds.ts';
 import { EventReader } from './events.ts';
 import { heldBack } from '../../decide/cluster/maintenance.ts';
 import {
@@ -27,7 +28,7 @@ const LOGINS_MS = 30_000;
 /** How long it waits for members and archivers to stream again. They may have a lasting fault. */
 const RECONNECT_MS = 5_000;
 /** The events that say the same as the result of their operation. */
-const NEW_PRIMARY: ReadonlySet<string> = new Set(['promoted', 'switchover-done', 'promote-done']);
+const NEW_PRIMARY = new Set<EventKind>(['promoted', 'switchover-done', 'promote-done']);
 
 /**
  * Waits until every member of `spec` is healthy, all other members are gone, and the agents of this
@@ -107,7 +108,7 @@ export async function waitFor(
   // The steps show the differences, the beginning and the end.
   const isTold = ({ kind, operation }: OrbitEvent): boolean =>
     kind === 'manifest-changed' ||
-    kind.startsWith('operation-') ||
+    isOfFamily(kind, 'operation-') ||
     ((kind.endsWith('-failed') || NEW_PRIMARY.has(kind)) && told.has(operation ?? ''));
   // Skip all earlier events.
   await events.next();

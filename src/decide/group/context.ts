@@ -1,5 +1,6 @@
 /** The input of a decision about a group, and the queries on it that several rules share. */
 import { PgorbitError } from '../../system/errors.ts';
+import type { ProblemCode } from '../../system/event-kinds.ts';
 import type { Running } from '../operation/running.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { NO_TERM } from './quorum.ts';
@@ -212,7 +213,7 @@ export class Context {
 export const problemOf = (
   context: Context,
   member: string,
-  code: string,
+  code: ProblemCode,
 ): MemberProblem | undefined =>
   context.report(member)?.problems.find((problem) => problem.code === code);
 

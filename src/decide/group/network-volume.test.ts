@@ -55,7 +55,7 @@ it('a primary keeps its role while the volume is too full to export its image', 
 
 describe("while the storage host's agent is down", () => {
   function withoutFence(scene = apart()): Scene {
-    const problem = { code: FENCE_UNAVAILABLE, message: 'no agent', hint: '', since: '' };
+    const problem = { code: FENCE_UNAVAILABLE, message: 'no agent', hint: '', since: '' } as const;
     for (const name of ['n1', 'n2', 'n3'])
       scene.report(name, { problems: [{ ...problem, level: 'warning' }] });
     return scene;

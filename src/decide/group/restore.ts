@@ -48,20 +48,12 @@ export function restoreInPlace(context: Context): boolean {
   return restore !== undefined && STEPS[restore.step](context, restore);
 }
 
-/** The kinds of the events of each purpose, and how the message of a failure begins. */
-const WORDS: Record<Purpose, { done: string; failed: string; nothing: string }> = {
-  restore: { done: 'restore-done', failed: 'restore-failed', nothing: 'nothing was restored' },
-  upgrade: { done: 'upgrade-done', failed: 'upgrade-failed', nothing: 'nothing was upgraded' },
-  rehearsal: {
-    done: 'rehearsal-done',
-    failed: 'rehearsal-failed',
-    nothing: 'the rehearsal has failed',
-  },
-  rollback: {
-    done: 'rollback-done',
-    failed: 'rollback-failed',
-    nothing: 'nothing was rolled back',
-  },
+/** How the message of a failure begins. */
+const NOTHING_DONE: Record<Purpose, string> = {
+  restore: 'nothing was restored',
+  upgrade: 'nothing was upgraded',
+  rehearsal: 'the rehearsal has failed',
+  rollback: 'nothing was rolled back',
 };
 
 const purposeIn = ({ record }: Context): Purpose =>
@@ -94,7 +86,7 @@ export function endRestore(
   const losesCommits = kind === 'restore' || kind === 'rollback';
   context.tell({
     level: ok ? (losesCommits ? 'warning' : 'info') : 'error',
-    kind: ok ? WORDS[kind].done : WORDS[kind].failed,
+    kind: `${kind}-${ok ? 'done' : 'failed'}`,
     operation: id,
     message,
   });
@@ -102,7 +94,7 @@ export function endRestore(
 }
 
 export function failRestore(context: Context, why: string | ErrorReport): true {
-  const { nothing } = WORDS[purposeIn(context)];
+  const nothing = NOTHING_DONE[purposeIn(context)];
   return typeof why === 'string'
     ? endRestore(context, false, `${nothing}: ${why}`)
     : endRestore(context, false, `${nothing}: ${why.message}`, why);

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { Stall } from '../../model/stall.ts';
+import type { ProblemCode } from '../../system/event-kinds.ts';
 import { Context } from './context.ts';
 import { hostAboutToFail } from './stall.ts';
 import { Scene } from './testing/build.ts';
@@ -36,7 +37,7 @@ function cutOff(scene: Scene, othersConnect = true): Scene {
   return scene;
 }
 
-const problem = (code: string, stops?: 'writes' | 'logins') => ({
+const problem = (code: ProblemCode, stops?: 'writes' | 'logins') => ({
   problems: [
     { code, level: 'warning' as const, message: '', hint: '', since: '', ...(stops && { stops }) },
   ],

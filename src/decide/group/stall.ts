@@ -198,7 +198,7 @@ export function primaryHung(context: Context): boolean {
   const hang = hangOf(context, primary);
   if (hang === null) return calmDown(context, primary);
   const what = `${WHAT[hang.cause]} for ${Math.floor(hang.forMs / 1000)} s`;
-  const tellOnce = (kind: string, message: string): void => {
+  const tellOnce = (kind: 'commits-stalled' | 'failover-withheld', message: string): void => {
     if (context.recall(`${kind}:${term}`) === undefined)
       context.tell({ level: 'error', kind, member: primary, message });
     context.remember(`${kind}:${term}`, 1);

@@ -5,12 +5,13 @@ import type { BackupStatus } from '../../model/backups.ts';
 import { reason, type Reason } from '../../model/health.ts';
 import type { ChangeOfPrimary } from '../../model/live.ts';
 import type { NotifyDocument } from '../../model/notify.ts';
+import type { ProblemCode } from '../../system/event-kinds.ts';
 import { Scene } from '../group/testing/build.ts';
 import { conditionsOf, unknownSources } from './conditions.ts';
 import { crashesIn } from './crashes.ts';
 import { decideNotifications, NO_TIMERS } from './outbox.ts';
 
-const problem = (code: string, level: 'info' | 'warning'): Partial<MemberStatus> => ({
+const problem = (code: ProblemCode, level: 'info' | 'warning'): Partial<MemberStatus> => ({
   problems: [{ code, level, message: code, hint: 'free space', since: '' }],
 });
 

@@ -14,6 +14,7 @@
  * A site that has handed over becomes the primary one again only after the other site has stored
  * that it will not take over in that epoch.
  */
+import type { EventKind } from '../../system/event-kinds.ts';
 import { covers } from '../group/context.ts';
 import type { WalPosition } from '../../model/record.ts';
 import type { EventDraft } from '../../system/event.ts';
@@ -264,7 +265,7 @@ function handOver(
   };
 }
 
-const event = (level: EventDraft['level'], kind: string, message: string): EventDraft => ({
+const event = (level: EventDraft['level'], kind: EventKind, message: string): EventDraft => ({
   level,
   kind,
   message,

@@ -5,6 +5,7 @@
  * branch.json is written before anything that it names is created, and deleted last.
  */
 import { dirname, join } from 'node:path';
+import type { EventKind } from '../../system/event-kinds.ts';
 import { mkdir, readdir } from '../../system/paths/fs.ts';
 import { Copy } from '../../backup/copy/copy.ts';
 import { cutOff } from '../../backup/copy/cut-off.ts';
@@ -217,7 +218,7 @@ export class Branch {
     this.#problem = { error, retryAt: performance.now() + restMs };
   }
 
-  #tell(level: 'info' | 'warning', kind: string, message: string): void {
+  #tell(level: 'info' | 'warning', kind: EventKind, message: string): void {
     const { name, group } = this.#file;
     this.#context.tell({ level, kind, group, message: `branch ${name}: ${message}` });
   }

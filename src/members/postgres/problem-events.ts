@@ -3,9 +3,10 @@
  * logical slots a problem for a moment, so these are told only if they last, and then together. Pure.
  */
 import type { MemberProblem } from '../../model/report.ts';
+import type { ProblemCode } from '../../system/event-kinds.ts';
 import { compareProblems, type Finding } from './problems.ts';
 
-const PASSING = ['slot-incomplete', 'slot-left-over'];
+const PASSING: ProblemCode[] = ['slot-incomplete', 'slot-left-over'];
 const LASTS_MS = 30_000;
 
 export class ProblemEvents {

@@ -161,7 +161,7 @@ it('a problem keeps the time of its first detection, and causes an event when fo
   const one: Finding = { code: 'read-only', level: 'warning', message: 'm', hint: 'h' };
   const first = compareProblems([], [one], '2026-01-01T00:00:00.000Z');
   expect(first.events).toEqual([{ level: 'warning', kind: 'read-only', message: 'm (h)' }]);
-  const other = { ...one, code: 'replay-paused' };
+  const other: Finding = { ...one, code: 'replay-paused' };
   const next = compareProblems(first.problems, [other, one], '2026-01-02T00:00:00.000Z');
   expect(next.problems).toEqual([
     { ...other, since: '2026-01-02T00:00:00.000Z' },

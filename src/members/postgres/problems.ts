@@ -275,7 +275,7 @@ export function compareProblems(
         })),
       ...ended.map(({ message }) => ({
         level: 'info' as const,
-        kind: 'problem-solved',
+        kind: 'problem-solved' as const,
         message: `resolved: ${message}`,
       })),
     ],

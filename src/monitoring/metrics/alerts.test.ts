@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { runProgram } from '../../../test/support/program.ts';
 import { down } from '../../decide/group/testing/build.ts';
+import type { ProblemCode } from '../../system/event-kinds.ts';
 import { renderMetrics, SERIES } from './render.ts';
 import { ALERTS, NO_PROMETHEUS, QUERIES, samplesIn, shipped } from './testing/shipped.ts';
 import { failOver, linkSites, minute, World } from './testing/world.ts';
@@ -79,7 +80,13 @@ const CASES: Record<string, Case> = {
   },
   'a problem of a member': {
     fault: ({ reports }) =>
-      reports.n2.problems.push({ code: 'x', level: 'warning', message: '', hint: '', since: '' }),
+      reports.n2.problems.push({
+        code: 'x' as ProblemCode,
+        level: 'warning',
+        message: '',
+        hint: '',
+        since: '',
+      }),
     fires: 'MemberProblem GroupDegraded',
   },
   'a slot that is not lost yet': {

@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { runProgram } from '../../../test/support/program.ts';
 import { down } from '../../decide/group/testing/build.ts';
+import type { ProblemCode } from '../../system/event-kinds.ts';
 import type { MetricFacts } from './facts.ts';
 import { renderMetrics, SERIES } from './render.ts';
 import { NO_PROMETHEUS, samplesIn } from './testing/shipped.ts';
@@ -26,7 +27,9 @@ function fullWorld(): World {
   linkSites(world, true, 0);
   failOver(world, 5);
   world.spec.sharding = { engine: 'postgres', datanodes: ['main'], coordinators: {} };
-  world.reports.n2.problems = [{ code: 'x', level: 'info', message: '', hint: '', since: '' }];
+  world.reports.n2.problems = [
+    { code: 'x' as ProblemCode, level: 'info', message: '', hint: '', since: '' },
+  ];
   return world;
 }
 

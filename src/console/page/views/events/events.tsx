@@ -1,6 +1,7 @@
 /** What happened: all events at `#events`, and one story at `#events/change/GROUP/TERM` or the like. */
 import type { JSX } from 'preact';
 import type { Live } from '../../../../model/live.ts';
+import type { EventKind } from '../../../../system/event-kinds.ts';
 import { Aged } from '../../common/aged.tsx';
 import { Empty, Section, Sentence } from '../../common/parts.tsx';
 import { clock, day, duration, moment } from '../../format.ts';
@@ -27,7 +28,7 @@ const STORIES_LISTED = 30;
 /** How many events before and after a single one are shown with it. */
 const AROUND = 8;
 /** After these, nobody can say that every commit was kept. */
-const LOSSES = new Set(['wal-lost', 'wal-gap', 'loss-accepted']);
+const LOSSES = new Set<EventKind>(['wal-lost', 'wal-gap', 'loss-accepted']);
 
 export const events: View = { title: () => t().title, Page: Events };
 

@@ -14,7 +14,8 @@ const event = (second: number, kind: string, patch: Partial<OrbitEvent> = {}): O
   group: 'main',
   member: 'n1',
   level: 'info',
-  kind,
+  // Events of other releases can have any kind.
+  kind: kind as OrbitEvent['kind'],
   message: '',
   operation: null,
   ...patch,

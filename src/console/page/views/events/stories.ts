@@ -1,5 +1,6 @@
 /** Puts the events that belong together into stories. Pure. */
 import type { ChangeOfPrimary } from '../../../../model/live.ts';
+import { isOfFamily, type EventKind, type KindPrefix } from '../../../../system/event-kinds.ts';
 import type { OrbitEvent } from '../../../../system/event.ts';
 
 /** A change of primary, an operation, or a single event. */
@@ -29,15 +30,34 @@ const LEVELS: readonly OrbitEvent['level'][] = ['info', 'warning', 'error'];
 const SLACK_MS = 2_000;
 /** The old primary may tell of its return well after its upstream has. */
 const RETURN_MS = 30_000;
-const OF_RETURN = /^(attached|member-joined|member-error|rewound|rewind-impossible)$/;
-/** Of the new primary, these tell of the next outage. */
-const OUTAGE = /^primary-(lost|hung|stopped|restart|resumed)$/;
-/** These go on whoever is the primary. */
-const UNRELATED =
-  /^(backup|branch|console|drill|admin|token|certificate|password|volume|paused|resumed)/;
-/** Single events that are worth a line of their own although nothing is wrong. */
-const NOTABLE =
-  /^(backup-(done|tested)|branch-|group-created|host-|member-(added|removed|st)|paused|resumed|site-|datanode-|drill|password)/;
+const OF_RETURN = new Set<EventKind>([
+  'attached',
+  'member-joined',
+  'member-error',
+  'rewound',
+  'rewind-impossible',
+]);
+/** If these concern the new primary, they belong to the next outage. */
+const OUTAGE = new Set<EventKind>([
+  'primary-lost',
+  'primary-hung',
+  'primary-stopped',
+  'primary-restart',
+  'primary-resumed',
+]);
+/** The families of events that go on whichever member is the primary. */
+// prettier-ignore
+const UNRELATED: KindPrefix[] = [
+  'backup', 'branch', 'console', 'drill', 'admin', 'token', 'certificate', 'password', 'volume',
+  'paused', 'resumed',
+];
+/** The families of single events that are worth a line of their own although nothing is wrong. */
+// prettier-ignore
+const NOTABLE: KindPrefix[] = [
+  'backup-done', 'backup-tested', 'branch-', 'group-created', 'host-', 'member-added',
+  'member-removed', 'member-start', 'member-stop', 'paused', 'resumed', 'site-', 'datanode-',
+  'drill', 'password',
+];
 
 export const changeArgs = ({ group, term }: Pick<ChangeOfPrimary, 'group' | 'term'>): string[] => [
   'change',
@@ -92,10 +112,11 @@ function duringOf(change: ChangeOfPrimary): (event: OrbitEvent) => boolean {
     ...change.phases.map(({ startMs, ms }) => [began + startMs, began + startMs + ms] as const),
   ];
   return ({ time, kind, member, operation }) => {
-    if (UNRELATED.test(kind) || (operation !== null && kind !== 'primary-lost')) return false;
+    if (isOfFamily(kind, ...UNRELATED) || (operation !== null && kind !== 'primary-lost'))
+      return false;
     const at = Date.parse(time);
-    if (member === change.to && at > Date.parse(change.time) && OUTAGE.test(kind)) return false;
-    const isReturn = member === change.from && OF_RETURN.test(kind);
+    if (member === change.to && at > Date.parse(change.time) && OUTAGE.has(kind)) return false;
+    const isReturn = member === change.from && OF_RETURN.has(kind);
     const after = isReturn ? RETURN_MS : SLACK_MS;
     return spans.some(([from, to]) => at >= from - SLACK_MS && at <= to + after);
   };
@@ -118,7 +139,9 @@ const isRoutine = ({ change, events }: Story): boolean =>
   change === null && events.every((one) => /^operation-(begun|done)$/.test(titledKind(one)));
 
 const isNotable = (story: Story): boolean =>
-  story.args[0] !== 'event' || levelOf(story) !== 'info' || NOTABLE.test(story.events[0]!.kind);
+  story.args[0] !== 'event' ||
+  levelOf(story) !== 'info' ||
+  isOfFamily(story.events[0]!.kind, ...NOTABLE);
 
 /** The stories that are worth a line. Of an error that repeats itself, only the newest is. */
 export function notableOf(stories: readonly Story[]): Story[] {

@@ -1,5 +1,12 @@
 /** A short title for each kind of event. The agents' messages are in English. */
-import type { OrbitEvent } from '../../../../system/event.ts';
+import type { EventKind } from '../../../../system/event-kinds.ts';
+
+/** Kinds that only earlier releases record, and those that titledKind() gives to the steps of an undo. */
+type OtherTitle =
+  | 'leaving'
+  | 'member-rebuild'
+  | 'site-taken-back'
+  | `undo-${'begun' | 'done' | 'failed'}`;
 
 export const CHINESE_TITLES: Readonly<Record<string, string>> = {
   'access-rule-invalid': '访问规则无效',
@@ -208,10 +215,12 @@ export const CHINESE_TITLES: Readonly<Record<string, string>> = {
   'wal-gap': 'WAL 不连续',
   'wal-lost': '持有组内缺失的 WAL',
   'wal-needed': '选举需要它的 WAL',
-};
+} satisfies Record<EventKind | OtherTitle, string>;
+
+type Titled = { kind: string; member: string | null };
 
 /** A kind that a later release has added stands for itself. */
-export function chineseTitle({ kind, member }: Pick<OrbitEvent, 'kind' | 'member'>): string {
+export function chineseTitle({ kind, member }: Titled): string {
   const title = Object.hasOwn(CHINESE_TITLES, kind) ? CHINESE_TITLES[kind]! : kind;
   return member === null ? title : `${member}：${title}`;
 }
@@ -250,10 +259,10 @@ const ENGLISH_TITLES = new Map(
     views: 'views not installed',
     'volume-space': 'free space of a volume',
     'voters-back': 'change of voters undone',
-  }),
+  } satisfies Partial<Record<EventKind | OtherTitle, string>>),
 );
 
-export function englishTitle({ kind, member }: Pick<OrbitEvent, 'kind' | 'member'>): string {
+export function englishTitle({ kind, member }: Titled): string {
   const title = ENGLISH_TITLES.get(kind) ?? kind.replace(/^wal-/, 'WAL ').replaceAll('-', ' ');
   return member === null
     ? title.replace(/^./, (first) => first.toUpperCase())
