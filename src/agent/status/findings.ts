@@ -1,4 +1,4 @@
-/** What an agent finds out about machines: the troubles of its own, and why others are silent. */
+/** What an agent finds out about machines: the troubles of its own host, and why other hosts are silent. */
 import { reason, type Reason } from '../../model/health.ts';
 import { lacksDescriptors } from '../../system/descriptors.ts';
 import { readFile } from '../../system/paths/fs.ts';
@@ -19,11 +19,18 @@ export class Findings {
   /** For the agent's report. */
   notices: Reason[] = [];
 
-  /** @returns whether the agent itself lacks them */
-  async countDescriptors({ config, members, services }: FindingsNeeds): Promise<boolean> {
+  /**
+   * Renews `notices` with the programs on this host that have run out of file descriptors, and the
+   * certificates that its routers have refused.
+   */
+  async refreshNotices({
+    config,
+    members,
+    services,
+  }: FindingsNeeds): Promise<{ agentLacksDescriptors: boolean }> {
     const programs = new Set<string>();
-    const isShort = await lacksDescriptors(process.pid);
-    if (isShort) programs.add('the agent');
+    const agentLacksDescriptors = await lacksDescriptors(process.pid);
+    if (agentLacksDescriptors) programs.add('the agent');
     for (const { member, pid } of members.reports())
       if (pid !== null && (await lacksDescriptors(pid))) programs.add(member);
     for (const { pid } of reportsOf(services).routers ?? [])
@@ -37,6 +44,6 @@ export class Findings {
       this.notices.push(
         reason('descriptors-used-up', config.host, { programs: [...programs].join(', ') }),
       );
-    return isShort;
+    return { agentLacksDescriptors };
   }
 }

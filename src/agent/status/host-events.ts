@@ -50,8 +50,9 @@ export function watchHosts(
   agent.chores.every(EVERY_MS, 'recording unreachable hosts', () => events.record());
   life.every(EVERY_MS, 'looking for the majority', () => events.look());
   life.every(DESCRIPTORS_MS, 'counting descriptors', async () => {
-    // Such an agent could neither send an alert nor reach a host anew.
-    if (await agent.findings.countDescriptors(agent)) stepAside(agent, agent.config.host);
+    const { agentLacksDescriptors } = await agent.findings.refreshNotices(agent);
+    // Such an agent could neither send an alert nor open a connection to another host.
+    if (agentLacksDescriptors) stepAside(agent, agent.config.host);
   });
   life.every(PEER_CHECK_MS, 'looking for lost clients', () =>
     agent.members.disconnectLostClients(),

@@ -14,7 +14,7 @@ import { noteSuccessions } from '../succession.ts';
 import type { Store } from '../store.ts';
 import { explain, newestBackupEnd } from './archiver.ts';
 import { holdArchive, type Held, Superseded } from './hold.ts';
-import { Missing } from './missing.ts';
+import { WalGapDetector } from './wal-gap-detector.ts';
 import { OpenArchive } from './open.ts';
 import { type ArchiveSource, archiveSession, TimelineEnded, WalGone } from './session.ts';
 import type { ArchiveWriter } from './writer.ts';
@@ -97,7 +97,7 @@ const notBegun = (where: string): ErrorReport => ({
 
 /** The file that records the newest range of WAL that is missing from the archive. */
 const GAP_FILE = 'gap.json';
-/** The maximum number of WAL positions that the class Behind remembers. */
+/** The maximum number of WAL positions that ArchiveLag remembers. */
 const KEPT_MOMENTS = 1_000;
 
 /** Runs until the signal aborts. Throws Superseded if an archiver with a higher epoch starts. */
@@ -119,8 +119,8 @@ export async function archiveContinuously(options: ContinuousOptions): Promise<v
 
 class Continuous {
   readonly #options: ContinuousOptions;
-  readonly #behind: Behind;
-  readonly #missing: Missing;
+  readonly #lag: ArchiveLag;
+  readonly #gapDetector: WalGapDetector;
   readonly #life = new Lifecycle((error) =>
     this.#tell({ error: explain(error, this.#options.where).toReport() }),
   );
@@ -138,8 +138,8 @@ class Continuous {
       ...options,
       lock: (...at) => holdArchive(...at, options.grant),
     });
-    this.#behind = new Behind(options.now);
-    this.#missing = new Missing(options.now);
+    this.#lag = new ArchiveLag(options.now);
+    this.#gapDetector = new WalGapDetector(options.now);
     this.#life.every(GAP_LOOK_MS, 'checking whether the gap still matters', async () => {
       if (this.#progress.gap !== null) this.#tell({ gap: await readGap(this.#archive.system!) });
     });
@@ -171,7 +171,7 @@ class Continuous {
         signal: AbortSignal.any([signal, cut.signal]),
         // A store that is not a folder decides itself when to upload an incomplete segment.
         flushMs: this.#store.local('.') === null ? Math.min(flushMs, FLUSH_MS) : flushMs,
-        start: this.#missing.start(orders().sources.map(({ member }) => member)),
+        start: this.#gapDetector.start(orders().sources.map(({ member }) => member)),
         open: (identity, history) => this.#open(identity, history),
         first: ({ systemIdentifier }) => this.#firstWal(systemIdentifier),
         wanted: () => newestBackupEnd(this.#archive.system!),
@@ -221,7 +221,7 @@ class Continuous {
   }
 
   #streams(source: string, from: WalPoint): void {
-    const gap = this.#missing.found(from);
+    const gap = this.#gapDetector.found(from);
     if (isAfter(from, this.#stored)) this.#stored = from;
     this.#tell({ source, timeline: from.timeline, ...(!this.#isRefused && STREAMING) });
     if (gap === null) return;
@@ -236,7 +236,7 @@ class Continuous {
 
   #flushed(writer: ArchiveWriter, sourceEnd: Lsn, streamed: boolean): void {
     const { flushed, timeline, segmentSize } = writer;
-    this.#behind.saw(sourceEnd, flushed);
+    this.#lag.saw(sourceEnd, flushed);
     if (!streamed) return;
     const hasGrown = isAfter({ timeline, lsn: flushed }, this.#stored);
     if (hasGrown) this.#stored = { timeline, lsn: flushed };
@@ -246,16 +246,17 @@ class Continuous {
       timeline,
       lsn: formatLsn(flushed),
       segment: segmentName(timeline, flushed - 1n, segmentSize),
-      currentAt: this.#behind.currentAt,
+      currentAt: this.#lag.currentAt,
       ...(isMended && STREAMING),
     });
   }
 
   #failed(member: string, error: unknown): void {
     const told = explain(error, this.#options.where).toReport();
-    if (error instanceof WalGone) this.#missing.lacks(member, error.due);
+    if (error instanceof WalGone) this.#gapDetector.lacks(member, error.due);
     // An error about missing WAL takes precedence over one about an unreachable member.
-    const known = this.#missing.any && !(error instanceof WalGone) ? this.#progress.error : null;
+    const known =
+      this.#gapDetector.any && !(error instanceof WalGone) ? this.#progress.error : null;
     // Another file system may be mounted at the repository's path by now, so the repository is
     // opened and checked again before anything is written.
     this.#store = null;
@@ -305,7 +306,7 @@ export async function readGap(system: SystemFolder): Promise<ArchiveGap | null> 
 }
 
 /** Determines up to which time the source's WAL is archived. Pure except for its clock. */
-export class Behind {
+export class ArchiveLag {
   readonly #now: () => number;
   /** Ends of the source's WAL that are not archived yet, and when they were seen. */
   #ahead: { at: number; end: Lsn }[] = [];

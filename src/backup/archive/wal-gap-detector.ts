@@ -10,7 +10,7 @@ export const GONE_MS = 5_000;
 /** The longer limit that applies while a member that may have the WAL does not answer. */
 export const UNHEARD_MS = 600_000;
 
-export class Missing {
+export class WalGapDetector {
   readonly #now: () => number;
   readonly #lacking = new Set<string>();
   #first: { due: WalPoint; at: number } | null = null;
@@ -38,8 +38,8 @@ export class Missing {
    */
   start(members: readonly string[]): NonNullable<SessionOptions['start']> {
     if (this.#first === null) return 'archive';
-    const patience = members.every((member) => this.#lacking.has(member)) ? GONE_MS : UNHEARD_MS;
-    if (this.#now() - this.#first.at < patience) return 'archive';
+    const timeoutMs = members.every((member) => this.#lacking.has(member)) ? GONE_MS : UNHEARD_MS;
+    if (this.#now() - this.#first.at < timeoutMs) return 'archive';
     // First try the end of the newest backup, whose restore needs no earlier archived WAL.
     const start = this.#triedBackup ? 'now' : 'backup';
     this.#triedBackup = true;
