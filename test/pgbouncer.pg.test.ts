@@ -9,7 +9,7 @@ import { initialise, startLoad } from '../bench/lib/pgbench.ts';
 import { certifyServer, createAuthority } from '../src/common/identity/ca.ts';
 import { makeKey, publicKeyOf } from '../src/common/identity/request.ts';
 import { findPgBouncer } from '../src/engine/pgbouncer.ts';
-import { clusterReasons } from '../src/decide/health/reasons.ts';
+import { clusterReasons } from '../src/decide/health/compat.ts';
 import { routersDir } from '../src/members/router/runner.ts';
 import { companionOf } from '../src/system/companion.ts';
 import { readOfProcess } from '../src/system/proc.ts';

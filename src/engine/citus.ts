@@ -4,7 +4,7 @@ import { readText } from '../system/durable.ts';
 import { settingsIn } from './config.ts';
 import { runForeign } from '../system/foreign-program.ts';
 
-/** Earlier releases cannot send CREATE DATABASE to the other nodes. */
+/** Citus before this version cannot send CREATE DATABASE to the other nodes. */
 export const OLDEST_CITUS = 13.1;
 
 /**

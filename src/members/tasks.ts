@@ -21,4 +21,4 @@ import '../volume/wal-disk/tasks.ts';
 import '../wal/inspect.ts';
 import './logger/process.ts';
 import './postgres/views/file.ts';
-import './router/process.ts';
+import './router/compat.ts';

@@ -2,8 +2,10 @@
  * Reads what earlier releases report in another way, or not at all. src/contract can't fill these
  * fields in, because users see the documents as JSON.
  */
-import type { ErrorReason } from '../system/errors.ts';
+import type { ErrorReason, ErrorReport } from '../system/errors.ts';
+import type { StatusDocument } from './api.ts';
 import type { Undone } from './mistake.ts';
+import { running, type Envelope } from './operation.ts';
 import type { MemberProblem, MemberReport } from './report.ts';
 
 /**
@@ -48,6 +50,17 @@ export const processOf = (report: MemberReport | null): string | null =>
 /** Needed for agents up to 0.3.0, which send a script for each table: the SQL that merges by hand. */
 export const mergesOf = ({ merge, beside }: Pick<Undone, 'merge' | 'beside'>): string[] =>
   (merge === undefined ? beside : [{ merge }]).flatMap((one) => one.merge ?? []);
+
+/** Needed for agents up to 0.4.0, which report no `isFilling`: whether a volume's warning says so. */
+export const saysFilling = (warning: string): boolean => warning.includes('% full');
+
+/** Needed for agents up to 0.4.0, which name a member that can't be reached only in the message. */
+export const subjectOf = ({ subject, message }: ErrorReport): string | undefined =>
+  subject ?? /^(\S+) (?:does not listen at|at \S+ can't be reached) /.exec(message)?.[1];
+
+/** Needed for a leading agent up to 0.2.0, which lists no operations, but shows an adoption. */
+export const operationsOf = ({ operations, adoption }: StatusDocument): readonly Envelope[] =>
+  operations ?? (adoption ? [running({ id: 'adoption', kind: 'adoption' })] : []);
 
 /** Needed for clusters of 0.1.0, which has recorded no build: where it has looked for PostgreSQL. */
 export const FIRST_LAYOUTS = ['debian', 'path'] as const;

@@ -228,7 +228,7 @@ const routerSettings = object({
   ports: routerPorts,
   /** Which commits a read through the `split` endpoint is guaranteed to see on a replica. */
   consistency: oneOf('session', 'global', 'eventual'),
-  /** The number of worker processes per router. Absent in the documents of earlier versions. */
+  /** The number of worker processes per router. */
   workers: optional(number),
   /** The maximum number of connections from one router to one member. */
   connections: number,
@@ -379,7 +379,7 @@ export const groupSpec = object({
   backup: optional(backupSettings),
   /** Present if `backup` is a list. `archive` and `backup` are then those of the first entry. */
   repositories: optional(list(repositorySpec)),
-  /** Null, or absent in an older document: the group has no router. */
+  /** Null or absent: the group has no router. */
   router: optional(nullable(routerSettings)),
   pgbouncer: optional(pgBouncerSettings),
   /** The group is the gtm of a sharded cluster, and its routers are coordinators. */
@@ -404,8 +404,8 @@ export const clusterSpec = object({
   /** Absent if nobody is notified. */
   notify: optional(list(notifyTarget)),
   /**
-   * Whether the rules that routers apply also hold on the members' ports. Absent in a cluster of an
-   * earlier release, in which they do not, until its manifest has the key.
+   * Whether the rules that routers apply also hold on the members' ports. If absent, they do not. Only
+   * a new cluster gets it by default.
    */
   enforceHba: optional(boolean),
   engine: engineSpec,

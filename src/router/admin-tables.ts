@@ -2,6 +2,7 @@
  * Computes the SHOW commands of the database `pgorbit` from the rows of all workers. Columns that
  * pgbouncer has, too, have its names and units. Pure.
  */
+import { hasDatabase, hasEndpoint } from './compat.ts';
 import { newTotals } from './session/meter.ts';
 
 type Row = Record<string, string | number | boolean | null>;
@@ -51,9 +52,7 @@ export const COLUMNS: Record<string, string[] | undefined> = {
 };
 
 export function tablesOf({ read, settings, version }: Shown): Record<string, () => Promise<Table>> {
-  // A worker of an earlier release answers an unknown source with other rows.
-  const named = async (source: Source): Promise<Table> =>
-    (await read(source)).filter((row) => 'database' in row);
+  const named = async (source: Source): Promise<Table> => (await read(source)).filter(hasDatabase);
   const rowOf = (command: string, values: Row[string][]): Row =>
     Object.fromEntries(COLUMNS[command]!.map((name, i) => [name, values[i]!]));
   const stats = (command: string) => async (): Promise<Table> =>
@@ -71,8 +70,7 @@ export function tablesOf({ read, settings, version }: Shown): Record<string, () 
     CLIENTS: () => read('CLIENTS'),
     ENDPOINTS: async () => {
       const rows = await read('ENDPOINTS');
-      // The clients of a worker of an earlier release would be missing.
-      if (rows.some((row) => !('endpoint' in row))) return [];
+      if (!rows.every(hasEndpoint)) return [];
       return groupsOf(rows, 'endpoint').map((all) =>
         rowOf('ENDPOINTS', [all[0]!['endpoint']!, sumOf(all, 'clients')]),
       );

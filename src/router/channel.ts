@@ -5,6 +5,7 @@ import { PgorbitError, toReport, type ErrorReport } from '../system/errors.ts';
 import type { OwnProcess } from '../wire/cancel.ts';
 import type { Table } from './admin-tables.ts';
 import type { Endpoint } from './session/backends.ts';
+import type { FormerWorkerCalls } from './compat.ts';
 import type { RouterConfig } from './router.ts';
 import type { PortHandle } from './port.ts';
 
@@ -20,16 +21,14 @@ export interface WorkerStart {
   paused: boolean;
 }
 
-export type WorkerCalls = {
-  /** A worker of an earlier release returns nothing, and knows neither borrow() nor giveBack(). */
+export type WorkerCalls = FormerWorkerCalls & {
+  /** A worker that returns nothing knows neither borrow() nor giveBack(). */
   start(start: WorkerStart): { borrows: true } | undefined;
   /** Makes the worker accept the clients of a port itself. It confirms this with keep(). */
   borrow(port: { endpoint: Endpoint; loan: number }, handle: PortHandle): Promise<void>;
   /** Closes the worker's descriptors of all ports. */
   giveBack(nothing: null): void;
   accept(endpoint: Endpoint, socket: Socket): void;
-  /** Only a supervisor of an earlier release calls this. */
-  useTls(tls: RouterConfig['tls']): void;
   /** Gives a worker the settings that can change while clients are connected. */
   configure(config: RouterConfig): void;
   /** @param key in base64 */
@@ -47,7 +46,7 @@ export type WorkerCalls = {
 export type SupervisorCalls = {
   /** Counts a new client. Returns false if the endpoint has reached its limit of clients. */
   enter(endpoint: Endpoint): boolean;
-  /** Likewise for another limit. A supervisor of an earlier release does not know this call. */
+  /** Likewise for another limit. */
   enterUnder(limit: { key: string; limit: number }): boolean;
   /** @param key an endpoint, or that of enterUnder() */
   leave(key: string): void;

@@ -9,8 +9,7 @@ import { readFileSync } from '../system/paths/fs.ts';
 import { claimFolder } from '../system/companion.ts';
 import { endWith, fatalLine, log, logLine } from '../system/companion-log.ts';
 import { PgorbitError, toReport, hasCode } from '../system/errors.ts';
-import type { ProcessId } from '../system/proc.ts';
-import { PREDECESSOR } from './channel.ts';
+import { replacePredecessor } from './compat.ts';
 import { readyLine } from './ready.ts';
 import { Supervisor, type SupervisorConfig } from './supervisor.ts';
 import { decodeText } from '../contract/format.ts';
@@ -58,9 +57,7 @@ async function run(file: string | undefined): Promise<void> {
   process.on('SIGUSR2', () => void load(true).catch(report));
   for (const signal of ['SIGTERM', 'SIGINT'])
     process.on(signal, () => void stop(signal === 'SIGINT').catch(endWith));
-  const predecessor = process.env[PREDECESSOR];
-  if (predecessor !== undefined)
-    await supervisor.takePortsFrom(JSON.parse(predecessor) as ProcessId);
+  await replacePredecessor(supervisor, read);
   await load(false);
 }
 

@@ -13,9 +13,7 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import type { Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
-import { stopCompanion } from '../system/companion.ts';
 import { Bell, Lifecycle, sleep } from '../system/lifecycle.ts';
-import { isAlive, type ProcessId } from '../system/proc.ts';
 import { Channel, type SupervisorCalls, type WorkerCalls } from './channel.ts';
 import type { RouterConfig } from './router.ts';
 import { addressOf, Port } from './port.ts';
@@ -105,19 +103,6 @@ export class Supervisor {
   }
 
   /**
-   * Stops a coordinator of the first release, which has no supervisor and can't pass its port on. The
-   * port is opened again as soon as that process has closed it. Call this before load().
-   */
-  async takePortsFrom(id: ProcessId): Promise<void> {
-    const { endpoints } = this.#read();
-    const listen = async (): Promise<void> => {
-      while (isAlive(id) && (await this.#listenOn(endpoints).catch(() => 'in use')) === 'in use')
-        await sleep(1);
-    };
-    await Promise.all([stopCompanion({ id }, 'the former coordinator'), listen()]);
-  }
-
-  /**
    * Reads the configuration. If more than the certificates, the limits of roles and databases or a
    * coordinator's view of the other nodes has changed, or with `restart`, new workers replace the current ones. After an error
    * everything continues as before.
@@ -139,19 +124,19 @@ export class Supervisor {
       try {
         // At startup, listen first, so that clients wait for the workers. On a reload, change the
         // ports only after the new workers have started.
-        if (this.#config === null) await this.#listenOn(config.endpoints);
+        if (this.#config === null) await this.listenOn(config.endpoints);
         for (const share of sharesOf(config)) leaving.push(await this.#start(config, share));
         // Meanwhile new clients wait here, because the old worker may hang.
         const serving = this.#serving;
         this.#serving = [];
         await Promise.all(serving.map(recallPorts));
         this.#serving = serving;
-        await this.#listenOn(config.endpoints);
+        await this.listenOn(config.endpoints);
         if (isCoordinator(config))
           await Promise.all(this.#serving.splice(0).map((one) => end(one, COORDINATOR_DRAIN_MS)));
         [this.#config, this.#serving, leaving] = [config, leaving, this.#serving];
       } catch (error) {
-        await this.#listenOn(this.#config?.endpoints ?? []);
+        await this.listenOn(this.#config?.endpoints ?? []);
         throw error;
       } finally {
         this.#lendPorts();
@@ -177,7 +162,7 @@ export class Supervisor {
   }
 
   /** Opens these ports, and closes all others. */
-  async #listenOn(wanted: RouterConfig['endpoints']): Promise<void> {
+  async listenOn(wanted: RouterConfig['endpoints']): Promise<void> {
     const isUnwanted = (address: string): boolean =>
       !wanted.some((one) => addressOf(one) === address);
     for (const at of wanted) {

@@ -15,7 +15,7 @@ import { type DatanodeLoad, measureDatanodes } from '../../control/shards/load.t
 import { renderDatanodes } from '../print/datanodes.ts';
 import { withClusterToRead } from '../../control/observe/host-view.ts';
 import { healthOf } from '../../model/health.ts';
-import { clusterReasons } from '../../decide/health/reasons.ts';
+import { clusterReasons } from '../../decide/health/compat.ts';
 
 /** How often `--watch` refreshes the status. */
 const REDRAW_MS = 1000;

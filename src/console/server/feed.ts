@@ -224,7 +224,7 @@ async function nextLive(
       ? cluster.call('GET /v1/live', wish, options)
       : cluster.callHost(host, 'GET /v1/live', wish, options));
   } catch (error) {
-    // An older leading agent only has the status.
+    // The status has to do if the agent lacks the call.
     if (!hasCode(error, 'older-release')) throw error;
     if (after !== undefined) await sleep(RETRY_MS, signal);
     return { live: liveOf(await cluster.call('GET /v1/status', {}, options)), cursor: '' };

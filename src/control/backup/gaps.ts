@@ -7,8 +7,8 @@ import { archivingHosts } from '../../contract/repositories.ts';
 const TIMEOUT_MS = 8_000;
 
 /**
- * Resolves when the status shows what they have found. It never rejects: the cluster may be stopped,
- * lost or of an earlier release, and its agents read the archive each hour in any case.
+ * Resolves when the status shows what they have found. It never rejects: the cluster may be stopped
+ * or lost, or refuse the call, and its agents read the archive each hour in any case.
  */
 export async function reportGap(control: Control, { cluster: name, ...gap }: Gap): Promise<void> {
   const late = new AbortController();

@@ -1,6 +1,6 @@
 /** Hands a change to the agents, and keeps this machine's files in step with it. */
-import { newChangeId, knowsChanges, requireChanges, wantedBy } from '../../common/change.ts';
-import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
+import { newChangeId, knowsChanges } from '../../common/change.ts';
+import type { StatusDocument } from '../../model/api.ts';
 import type { Change, Edited } from '../../model/change.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -12,6 +12,7 @@ import { readApplied, sha256 } from '../../common/client/admin.ts';
 import { ownAuthority } from '../machine/identity.ts';
 import { drawSecrets } from '../../engine/accounts.ts';
 import { foundSite } from '../sites/found-site.ts';
+import { startUnchanged } from './compat.ts';
 import { type Manifest, shownPath, updateSource } from './manifest.ts';
 import type { Preview } from './preview.ts';
 import { type Beginnings, noteApplied } from './prepare.ts';
@@ -107,30 +108,6 @@ function withOwnPorts(wanted: ClusterSpec, { file }: Cluster): ClusterSpec {
   const spec = structuredClone(wanted);
   for (const { host, port } of file.agents) if (spec.hosts[host]) spec.hosts[host].port = port;
   return spec;
-}
-
-/**
- * Whether `text` is the manifest in force. This release may have other defaults for it than the one
- * that applied it. They wait until all agents are upgraded, so that `up` can upgrade them.
- */
-export function isAsApplied(text: string, { manifest }: ClusterDocument): boolean {
-  const plain = (one: string): string => one.replace(/^\uFEFF/, '').replace(/\r\n?/g, '\n');
-  return plain(text) === plain(manifest);
-}
-
-/** While a cluster has agents without `changes`, `up` can start it and wait for it, but not change it. */
-async function startUnchanged(
-  cluster: Cluster,
-  request: ChangeRequest,
-  { revision, document }: { revision: number; document: ClusterDocument },
-  status: StatusDocument,
-): Promise<ChangePlan> {
-  const isKept = request.manifest !== undefined && isAsApplied(request.manifest, document);
-  const wanted = wantedBy(isKept ? {} : request, document, status);
-  if (wanted.changes.length > 0) requireChanges(status);
-  if (document.stopped)
-    await cluster.call('POST /v1/apply', { revision, document: { ...document, stopped: false } });
-  return { ...wanted, id: null, notes: [], warnings: [], revision };
 }
 
 /**

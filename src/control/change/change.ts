@@ -37,13 +37,12 @@ import {
   ASK_MS,
   type ChangeOptions,
   handOver,
-  isAsApplied,
   type Outcome,
   record,
 } from './apply.ts';
 import { Follower } from '../observe/follow.ts';
 import { withLock } from './lock.ts';
-import { inForce, type Manifest } from './manifest.ts';
+import { isInForce, inForce, type Manifest } from './manifest.ts';
 import { checkHere, prepareHere } from './prepare.ts';
 import { type Present, readInForce, readPresent, refuseForeign, specInForce } from './present.ts';
 import { connectionWarnings } from '../../manifest/connections.ts';
@@ -71,7 +70,7 @@ export async function applyManifest(
   const check = async (): Promise<Checked> => {
     const present = await readPresent(control, cluster);
     const { document, status } = present;
-    const isKept = document !== null && !knowsChanges(status!) && isAsApplied(given.text, document);
+    const isKept = document !== null && !knowsChanges(status!) && isInForce(given.text, document);
     const manifest = inForce(isKept ? { ...given, copy: true } : given, document);
     const spec =
       specInForce(present) === null ? await withOthersMajor(control, manifest.spec) : manifest.spec;
@@ -100,7 +99,7 @@ export async function applyManifest(
     const isOutdated =
       document !== null &&
       present.applied?.sha256 === sha256(manifest.text) &&
-      !isAsApplied(manifest.text, document);
+      !isInForce(manifest.text, document);
     if (isOutdated && !mayCancel && plan.changes.length > 0)
       control.progress.warn(
         `the cluster was changed after ${manifest.shown} had been applied; this undoes those changes, whereas \`pgorbit up\` without a file name keeps them`,
@@ -185,7 +184,7 @@ export async function planEdit(
   if ('database' in wish) requireRelease(present.status.agents, 'declared-roles', '`add database`');
   if ('zone' in edit && edit.zone !== undefined)
     requireRelease(present.status.agents, 'zones', '`--zone`');
-  // An older agent would take these keys for settings of PostgreSQL.
+  // Without the feature, these keys would be taken for settings of PostgreSQL.
   const key = 'settings' in edit ? Object.keys(edit.settings).find(isGroupKey) : undefined;
   if (key !== undefined)
     requireRelease(

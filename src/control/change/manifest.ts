@@ -89,6 +89,12 @@ export async function unlessEdited(home: string, manifest: Manifest): Promise<Ma
     : manifest;
 }
 
+/** Whether `text` is the manifest in force. */
+export function isInForce(text: string, { manifest }: ClusterDocument): boolean {
+  const plain = (one: string): string => one.replace(/^\uFEFF/, '').replace(/\r\n?/g, '\n');
+  return plain(text) === plain(manifest);
+}
+
 /** Shortens a path for messages: relative if it is below the current folder. */
 export function shownPath(path: string, cwd: string): string {
   const near = relative(cwd, path);
@@ -112,7 +118,7 @@ export async function updateSource(
         Promise.all([handle.readFile(), handle.stat()]),
       );
       const present = decodeManifest(bytes, path, homedir());
-      // The first release kept a byte order mark in the text.
+      // The recorded hash may include a byte order mark.
       if (![present.text, `\uFEFF${present.text}`].map(sha256).includes(applied.sha256))
         return { path, updated: present.text === text };
       await writeDurably(real, present.encode(text.replace(/^\uFEFF/, '')), {

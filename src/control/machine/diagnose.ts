@@ -33,7 +33,7 @@ import { checkMemory } from './diagnose-memory.ts';
 import { checkNames } from './diagnose-names.ts';
 import { obstacleTo } from '../../volume/network/needs.ts';
 import { partChangedBy } from '../../system/paths/exposure.ts';
-import { clusterReasons } from '../../decide/health/reasons.ts';
+import { clusterReasons } from '../../decide/health/compat.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import { MEND_CERTIFICATES } from '../../common/identity/validity.ts';
 import { invalidCertificates } from './invalid-certificates.ts';

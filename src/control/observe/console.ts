@@ -49,7 +49,7 @@ export const createLink = (
     throw refusals.find(({ code }) => code !== 'usage') ?? refusals[0];
   });
 
-/** Calls all control hosts. Those that do not answer are `absent`. Older agents have no console. */
+/** Calls all control hosts. Those that do not answer are `absent`. One that lacks the call is skipped. */
 async function onControlHosts<K extends 'POST /v1/console/open' | 'POST /v1/console/logout'>(
   control: Control,
   cluster: Cluster,

@@ -211,7 +211,6 @@ async function check(
   control.progress.step(`check the hosts of group ${name}`);
   const { agent } = await fetchLogins(control, cluster);
   const primary = members.find(({ role }) => role === 'primary')!;
-  // Earlier agents do not check the data for what the new version would misread.
   const { agents } = await cluster.status();
   requireRelease(
     agents.filter((one) => one.host === primary.host),

@@ -15,7 +15,6 @@ export function reinitialize(
   const plan = (groups: StatusDocument['groups'], { agents }: StatusDocument): Planned => {
     const { group, member } = chooseMember(groups, wanted);
     const step = `reinitialize ${member.name}`;
-    // Earlier agents can do this for a standby only.
     if (member.role === 'standby' && from === undefined && lacking(agents, 'reinit').length > 0)
       return {
         request: { kind: 'reclone', group: group.name, members: [member.name], drainMs: 0 },

@@ -73,7 +73,7 @@ interface WantedUndo extends StoredOptions {
   known?: Mistake | undefined;
 }
 
-/** Agents of earlier releases refuse the fields that they do not know. */
+/** Leaves an empty list out of a task, because an agent refuses the fields that it does not know. */
 const ifAny = <T>(list: T[] | undefined): T[] | undefined => (list?.length ? list : undefined);
 
 /** Changes nothing, and throws all refusals. */

@@ -8,8 +8,8 @@ import { differsFromCron, doubtAbout } from '../../manifest/schedule.ts';
 import { fitConnections } from '../../manifest/connections.ts';
 import { primaryOf } from './names.ts';
 import { keepPorts } from './ports.ts';
-import { newNotifyFiles } from '../notify/targets.ts';
-import { type Feature, requireRelease } from '../../contract/release.ts';
+import { requireKnownKeys } from './compat.ts';
+import { requireRelease } from '../../contract/release.ts';
 import { refuseReserved } from '../../manifest/names.ts';
 import { withCronInWorkers } from '../../engine/extensions.ts';
 import { repositoriesOf } from '../../contract/repositories.ts';
@@ -30,34 +30,7 @@ export function compareSpecs(
   refuseDoubtfulZone(before, after);
   for (const host of Object.keys(after.hosts))
     if (before?.hosts[host] === undefined) refuseReserved(host, 'host');
-  // The servers would refuse older routers, and older agents can't read a manifest with this key.
-  if (
-    before !== null &&
-    status !== null &&
-    (after.enforceHba ?? before.enforceHba) !== before.enforceHba
-  )
-    requireRelease(status.agents, 'enforce-hba', '`enforce_pg_hba`');
-  const setsReinit = Object.values(after.groups).some(
-    ({ name, reinit }) => reinit !== undefined && before?.groups[name]?.reinit === undefined,
-  );
-  if (before !== null && status !== null && setsReinit)
-    requireRelease(status.agents, 'manual-reinit', '`reinit`');
-  for (const [key, feature, isUsed] of NEWER_KEYS)
-    if (before !== null && status !== null && isUsed(after) && !isUsed(before))
-      requireRelease(status.agents, feature, `\`${key}\``);
-  for (const key of ['memory', 'logs'] as const) {
-    const isNew = Object.values(after.groups).some(
-      (group) => group[key] !== undefined && before?.groups[group.name]?.[key] === undefined,
-    );
-    if (before !== null && status !== null && isNew)
-      requireRelease(status.agents, 'memory-and-logs', `\`${key}\``);
-  }
-  if (before !== null && status !== null && hasReadExcept(after) && !hasReadExcept(before))
-    requireRelease(status.agents, 'read-except', '`read_except`');
-  if (before !== null && status !== null && after.notify !== undefined && !before.notify)
-    requireRelease(status.agents, 'notify', '`notify`');
-  if (before !== null && status !== null && newNotifyFiles(before, after).some((one) => one.caFile))
-    requireRelease(status.agents, 'notify-ca', '`ca_file`');
+  if (before !== null && status !== null) requireKnownKeys(before, after, status.agents);
   const changes = diffSpecs(
     before === null ? null : alignRoles(before, after, primaries),
     after,
@@ -73,9 +46,6 @@ export function compareSpecs(
   for (const group of groups) refuseUnheardCoordinator(group, changes);
   return changes;
 }
-
-const hasReadExcept = ({ groups }: ClusterSpec): boolean =>
-  Object.values(groups).some(({ databases }) => databases?.some(({ readExcept }) => readExcept));
 
 const NAME_A_ZONE =
   'write the name of a zone, such as Europe/London, America/Chicago or Asia/Shanghai';
@@ -114,37 +84,6 @@ export const scheduleWarnings = (spec: ClusterSpec): string[] =>
           `in group ${name}, \`${schedule}\` runs on the days that match either day field, where cron needs both: if that is meant, write a range such as \`1-31/2\` for \`*/2\``,
       ),
   );
-
-/** Keys of the manifest that older agents can't read. */
-const NEWER_KEYS: readonly [string, Feature, (spec: ClusterSpec) => boolean][] = [
-  ['pgbouncer', 'pgbouncer', ({ groups }) => Object.values(groups).some((one) => one.pgbouncer)],
-  [
-    'roles`, `databases` or `idle_timeout` of `router',
-    'router-limits',
-    ({ groups }) => Object.values(groups).some(({ router }) => router?.limits ?? router?.idleMs),
-  ],
-  [
-    'ssl_cert_file` of `router',
-    'router-certificate',
-    ({ groups }) => Object.values(groups).some(({ router }) => router?.certificate),
-  ],
-  ['workers', 'held-workers', ({ groups }) => Object.values(groups).some((one) => one.heldWorkers)],
-  [
-    'backup: [...]',
-    'several-repositories',
-    ({ groups }) => Object.values(groups).some((one) => one.repositories),
-  ],
-  ['compact', 'compaction', ({ volumes }) => Object.values(volumes).some((one) => one.compact)],
-  ['zone', 'zones', ({ hosts }) => Object.values(hosts).some((one) => one.zone)],
-  [
-    'wal',
-    'wal-disk',
-    ({ groups }) =>
-      Object.values(groups).some(
-        (one) => one.wal ?? Object.values(one.members).some(({ wal }) => wal),
-      ),
-  ],
-];
 
 /** Adds the defaults that only a new cluster gets. */
 export const asNewCluster = (spec: ClusterSpec): ClusterSpec => ({

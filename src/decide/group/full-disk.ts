@@ -24,7 +24,7 @@ const RESTART_MS = { stopped: 5_000, crashed: 30_000 };
 /** A promotion needs a WAL segment, and the next ones follow soon. */
 const ROOM_BYTES = 64 * 2 ** 20;
 
-/** An agent of an earlier release reports only the problem. */
+/** If a report has no `disk`, its problems decide. */
 export const isFull = (context: Context, name: string): boolean =>
   context.report(name)?.disk?.full ?? problemOf(context, name, 'disk-full') !== undefined;
 

@@ -4,7 +4,7 @@ import { CLOCK_TOLERANCE_MS } from '../../system/event.ts';
 
 /**
  * Compares a host's clock with the median. Between two, it takes the one nearer to the leading agent's.
- * @param heard by host, how far its clock is ahead of the leading agent's. Earlier releases do not say.
+ * @param heard by host, how far its clock is ahead of the leading agent's, if it has said so
  */
 export function wrongClock(
   host: string,

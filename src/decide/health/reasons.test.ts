@@ -5,7 +5,8 @@ import { healthOf, reason, REASONS } from '../../model/health.ts';
 import { missing, overallState } from '../cluster/health.ts';
 import { groupStatus, memberStatus, statusDocument, twoMembers } from '../cluster/testing/specs.ts';
 import { PAGE_DAMAGED } from '../group/damage.ts';
-import { groupReasons, judged, memberProblems, stoppedMembers } from './reasons.ts';
+import { groupReasons } from './compat.ts';
+import { judged, memberProblems, stoppedMembers } from './reasons.ts';
 
 const NAME = reason('name-problem', '', { detail: 'b' });
 

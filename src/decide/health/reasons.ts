@@ -1,6 +1,7 @@
-/** The reasons that follow from a status alone, and how to read those that it carries. Pure. */
+/** The reasons that follow from a status alone. Pure. */
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { ChangeProgress } from '../../model/change.ts';
+import { saysFilling } from '../../model/compat.ts';
 import { reason, type Reason } from '../../model/health.ts';
 import { backupTroubles } from '../cluster/backups.ts';
 
@@ -47,9 +48,9 @@ export function judged(status: StatusDocument): StatusDocument & { reasons: Reas
     ),
     // Only a standby site depends on the other one, and its groups say so.
     peerSilent(site).map((one): Reason => ({ ...one, severity: 'notice' })),
-    // Other warnings are about the way in which sizes were measured. Earlier releases lack the flag.
-    volumes.flatMap(({ name, warning, isFilling = warning?.includes('% full') }) =>
-      isFilling === true && warning !== null
+    // Other warnings are about the way in which sizes were measured.
+    volumes.flatMap(({ name, warning, isFilling }) =>
+      warning !== null && (isFilling ?? saysFilling(warning))
         ? reason('volume-full', name, { detail: warning })
         : [],
     ),
@@ -57,29 +58,4 @@ export function judged(status: StatusDocument): StatusDocument & { reasons: Reas
     agents.flatMap(({ notices = [] }) => notices),
   ];
   return { ...status, reasons: reasons.flat() };
-}
-
-export const clusterReasons = (status: StatusDocument): Reason[] =>
-  status.reasons ?? judged(status).reasons;
-
-/**
- * An agent that sends no codes has only joined the messages. Those on which callers act are
- * recognized, and the rest becomes `other`.
- */
-export function groupReasons(group: GroupStatus, site?: StatusDocument['site']): Reason[] {
-  const { state: severity, reasons, members } = group;
-  if (reasons !== undefined || severity === 'healthy') return reasons ?? [];
-  const whole = `; ${group.reason}; `;
-  const known = [
-    ...(['stopped', 'group-creating', 'primary-creating'] as const).map((code) => reason(code)),
-    ...peerSilent(site),
-    ...stoppedMembers(members),
-    ...memberProblems(members),
-    ...archiveFailing(group.archive),
-    ...backupProblems(group.backups),
-  ].filter(({ message }) => whole.includes(`; ${message}; `));
-  const rest = known.reduce((left, { message }) => left.replace(`; ${message}; `, '; '), whole);
-  return rest === '; '
-    ? known.map((one) => ({ ...one, severity }))
-    : [{ ...reason('other', '', { detail: rest.slice(2, -2) }), severity }, ...known];
 }

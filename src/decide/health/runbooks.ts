@@ -3,7 +3,7 @@ import type { GroupStatus, StatusDocument } from '../../model/api.ts';
 import type { Reason } from '../../model/health.ts';
 import type { MemberProblem } from '../../model/report.ts';
 import { runbooksOf } from '../../model/runbooks.ts';
-import { clusterReasons, groupReasons } from './reasons.ts';
+import { clusterReasons, groupReasons } from './compat.ts';
 
 /** The lower, the more it matters. */
 const RANK = { down: 0, primary: 1, degraded: 2, notice: 3 } as const;

@@ -16,7 +16,7 @@ import type { Alert } from '../../model/notify.ts';
 import { SLOT_AT_RISK } from '../../model/slots.ts';
 import { backupTroubles } from '../cluster/backups.ts';
 import { isUnheard, isUp } from '../cluster/health.ts';
-import { clusterReasons, groupReasons } from '../health/reasons.ts';
+import { clusterReasons, groupReasons } from '../health/compat.ts';
 import { hasSeveral, repositoriesOf } from '../../contract/repositories.ts';
 
 export interface Condition {

@@ -2,6 +2,7 @@
 import type { Adoption } from '../../model/adoption.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { ChangeDocument } from '../../model/change.ts';
+import { operationsOf } from '../../model/compat.ts';
 import { running, type Envelope } from '../../model/operation.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import type { HandOver } from '../../model/site.ts';
@@ -51,8 +52,7 @@ export function runningIn({ records, changes, handOver, adoption, lock }: Stores
 export const withRecord = (before: Running, record: GroupRecord): Running =>
   whole([...before.filter(({ group }) => group !== record.group), ...inRecord(record)]);
 
-/** The list as an agent has published it, without the lock. Earlier releases show only an adoption. */
-export const runningAt = ({ operations, adoption }: StatusDocument): Running =>
-  whole(operations ?? (adoption ? [running({ id: 'adoption', kind: 'adoption' })] : []));
+/** The list as an agent has published it, without the lock. */
+export const runningAt = (status: StatusDocument): Running => whole(operationsOf(status));
 
 export const NOTHING_RUNS: Running = whole([]);

@@ -25,6 +25,7 @@ import { until } from '../../system/wait.ts';
 import { launch, type WatchedProcess } from '../../system/watched-process.ts';
 import { ClientConnection, UpstreamError } from '../../wire/client.ts';
 import { queryWithin, type TextRow } from '../../wire/rows.ts';
+import { pausedDatabases } from './compat.ts';
 import {
   filesOf,
   INI,
@@ -122,15 +123,8 @@ export class PgBouncer {
     this.#isPaused = false;
     if (needs.resume) await this.#ask('RESUME').catch(ifRefused);
     needs.resume = false;
-    // An earlier release may have left databases paused. They are listed only while they have clients.
-    const databases = await this.#ask('SHOW DATABASES');
-    // One that was idle stays unlisted if its client has taken a moment to log in.
-    const unlisted = (await this.#ask('SHOW POOLS')).flatMap(({ database, cl_waiting: waiting }) =>
-      waiting === '0' || databases.some(({ name }) => name === database) ? [] : database,
-    );
-    const listed = databases.flatMap(({ name, paused }) => (paused === '1' ? name : []));
-    for (const name of new Set([...listed, ...unlisted]))
-      await this.#ask(`RESUME ${pgBouncerWord(name!)}`).catch(ifRefused);
+    for (const name of await pausedDatabases((command) => this.#ask(command)))
+      await this.#ask(`RESUME ${pgBouncerWord(name)}`).catch(ifRefused);
     // A failure may leave a setting changed.
     needs.reload = true;
     await pools.tend(answers);

@@ -99,7 +99,7 @@ function obstacleOf({ name, verifier }: Role, occupied: readonly string[]): stri
 export function userList(admitted: readonly Role[], former: string): string {
   const [known, holders] = [usersIn(former), holdersIn(former)];
   const users = new Map([[SUPERVISOR, known.get(SUPERVISOR) ?? randomKey()]]);
-  // The file of an earlier release may have names that PgBouncer has never read.
+  // The former file may have names that PgBouncer has never read.
   for (const name of [PGBOUNCER, ...known.keys()]) {
     if (name === SUPERVISOR || !fits(name)) continue;
     const secret = known.get(name) ?? '';

@@ -4,6 +4,7 @@
  */
 import type { Machine } from '../machine.ts';
 import type { ErrorReport } from '../../system/errors.ts';
+import { subjectOf } from '../../model/compat.ts';
 import type { Endpoint } from '../../model/record.ts';
 
 /** The interval between two connection attempts, and the time limit of an attempt. */
@@ -74,11 +75,6 @@ export class Reach {
   }
 }
 
-/**
- * The member that an error of look() is about; undefined for any other error. Earlier releases name
- * it only in the message.
- */
-export const unreachedIn = ({ code, message, subject }: ErrorReport): string | undefined =>
-  code === 'host-unreachable'
-    ? (subject ?? /^(\S+) (?:does not listen at|at \S+ can't be reached) /.exec(message)?.[1])
-    : undefined;
+/** The member that an error of look() is about; undefined for any other error. */
+export const unreachedIn = (error: ErrorReport): string | undefined =>
+  error.code === 'host-unreachable' ? subjectOf(error) : undefined;

@@ -35,7 +35,7 @@ export class OwnCertificate {
       this.#refusedSince ??= performance.now();
       if (performance.now() - this.#refusedSince > GRACE_MS) this.problem = toReport(error).message;
       if (this.#accepted !== undefined) return;
-      // An earlier release may have accepted a weak one.
+      // The stored certificate may have been accepted by less strict rules.
       const stored = (await storedConfig(this.#dir))?.ownTls;
       if (stored !== undefined && flawOf(stored) === null) this.#accepted = stored;
     }

@@ -10,7 +10,7 @@ import {
   type RouterConfig,
   readyLine,
 } from '../../router/index.ts';
-import { task, type Account } from '../../system/account.ts';
+import type { Account } from '../../system/account.ts';
 import {
   adoptCompanion,
   companionOf,
@@ -18,11 +18,11 @@ import {
   stopCompanion,
   type Companion,
 } from '../../system/companion.ts';
-import { exists, readText, writeDurably } from '../../system/durable.ts';
+import { readText, writeDurably } from '../../system/durable.ts';
 import { fatalIn } from '../../system/companion-log.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
-import { belongsTo, isAlive, sendSignal, type ProcessId } from '../../system/proc.ts';
+import { isAlive, sendSignal, type ProcessId } from '../../system/proc.ts';
 import { programFile } from '../../system/programs.ts';
 import { reach } from '../../system/reach.ts';
 import { socketIn } from '../../topology/lines.ts';
@@ -32,6 +32,7 @@ import { decodeIfSound } from '../../contract/format.ts';
 import { SUPERVISOR_FILE } from '../../contract/router.ts';
 import { VERSIONS } from '../../contract/versions.ts';
 import { requirePgBouncer } from '../../engine/pgbouncer.ts';
+import { findSingleProcess } from './compat.ts';
 import { kill, stopPgBouncer } from '../pgbouncer/state.ts';
 
 const WHAT = 'the router';
@@ -48,15 +49,8 @@ const WORKER_FLAGS = ['--max-old-space-size=2048', '--max-semi-space-size=16', '
 /** A coordinator holds the rows that statements copy between nodes (sharding/execute/collect.ts). */
 const COORDINATOR_FLAGS = ['--max-old-space-size=4096'];
 
-/** The folder of a coordinator of the first release. Root does not open anything in it. */
-const runDir = (dir: string): string => join(dir, 'run');
 const supervisorFile = (dir: string): string => join(dir, 'supervisor.json');
 export const logFile = (dir: string): string => join(dir, 'router.log');
-
-const findProcess = task(
-  'router-process',
-  async ({ dir }: { dir: string }): Promise<ProcessId | null> => companionOf(dir),
-);
 
 /** Where a router runs. */
 export interface RouterPlace {
@@ -96,7 +90,7 @@ export async function storedConfig(dir: string): Promise<RouterConfig | null> {
 }
 
 /**
- * @param predecessor a coordinator of the first release, which the new router stops; or the former
+ * @param predecessor a coordinator without a supervisor, which the new router stops; or the former
  * supervisor of a PgBouncer
  * @throws the error that the router reports, such as `port-in-use`
  */
@@ -119,10 +113,6 @@ export async function startRouter(
     ready: async (pid, logFrom) => (await readTail(log, logFrom)).includes(readyLine(pid)),
   });
 }
-
-/** False for a coordinator of the first release, which is a single process. */
-export const isSupervisor = (dir: string, { id }: Companion): boolean =>
-  companionOf(dir)?.pid === id.pid;
 
 /**
  * Makes a supervisor load a configuration, and waits until it applies to new clients.
@@ -157,14 +147,11 @@ export async function adoptRouter({
   dir,
   account,
 }: Pick<RouterPlace, 'dir' | 'account'>): Promise<Companion | null> {
-  const supervisor = companionOf(dir);
-  if (supervisor !== null) return adoptCompanion(supervisor);
-  if (!(await exists(runDir(dir)))) return null;
-  const id = await account.run(findProcess, { dir: await reach(runDir(dir), account.user) });
-  return id !== null && isAlive(id) && belongsTo(id.pid, account.user) ? adoptCompanion(id) : null;
+  const id = companionOf(dir) ?? (await findSingleProcess(dir, account));
+  return id && adoptCompanion(id);
 }
 
-/** The supervisor of an earlier release ends its sessions at once. */
+/** Asks the router to stop when its transactions have ended, and waits for that. */
 export async function drainRouter(
   { id }: Companion,
   timeoutMs: number,

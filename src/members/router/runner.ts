@@ -37,13 +37,13 @@ import { OwnCertificate } from './own-certificate.ts';
 import {
   adoptRouter,
   drainRouter,
-  isSupervisor,
   logFile,
   reloadRouter,
   startRouter,
   stopRouter,
   type RouterPlace,
 } from './process.ts';
+import { isSupervisor } from './compat.ts';
 import { Supervised } from '../supervised.ts';
 
 /** `dir` is in routersDir(). */

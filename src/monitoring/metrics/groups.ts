@@ -9,7 +9,7 @@ import { acknowledgementsOf } from '../../decide/group/quorum.ts';
 import type { GroupStatus } from '../../model/api.ts';
 import type { GroupFacts, MetricFacts } from './facts.ts';
 import { family, OF_CLUSTER, seconds, timestamp, type Series } from './family.ts';
-import { groupReasons } from '../../decide/health/reasons.ts';
+import { groupReasons } from '../../decide/health/compat.ts';
 import { isArchived } from '../../contract/repositories.ts';
 
 /** How many changes of a group's primary have series of their own. */

@@ -1,13 +1,14 @@
 /** Applies the manifest's limits for the clients of roles and databases. The supervisor counts them. */
 import type { RouterLimit } from '../../model/spec.ts';
 import { ClientError } from '../../wire/server.ts';
+import { withOwnCounts } from '../compat.ts';
 import { keyOf, limitsFor, type Counted } from '../limits.ts';
 
 /** How many superusers may connect to a router whose endpoint has reached its limit of clients. */
 const FOR_ADMINS = 3;
 const RESERVE = 'reserve';
 
-interface Counter {
+export interface Counter {
   /** Returns false if the limit is reached. */
   enter(key: string, limit: number): Promise<boolean>;
   leave(key: string): void;
@@ -16,11 +17,9 @@ interface Counter {
 export class ClientLimits {
   config: { limits?: RouterLimit[] | undefined; idleMs?: number | undefined } = {};
   readonly #counter: Counter;
-  /** This worker's clients. A supervisor of an earlier release can't count those of all workers. */
-  readonly #counts = new Map<string, number>();
 
   constructor(counter: Counter) {
-    this.#counter = counter;
+    this.#counter = withOwnCounts(counter);
   }
 
   /** For how long the client may be idle; 0 if there is no limit. */
@@ -37,18 +36,13 @@ export class ClientLimits {
   async enter(who: Counted, usesReserve: boolean): Promise<() => void> {
     const taken: string[] = [];
     const leave = (): void => {
-      for (const key of taken.splice(0)) {
-        this.#counts.set(key, this.#counts.get(key)! - 1);
-        this.#counter.leave(key);
-      }
+      for (const key of taken.splice(0)) this.#counter.leave(key);
     };
     const take = async (key: string, limit: number, refusal: string): Promise<void> => {
-      const own = (): number => this.#counts.get(key) ?? 0;
-      if (!(await this.#counter.enter(key, limit).catch(() => own() < limit))) {
+      if (!(await this.#counter.enter(key, limit))) {
         leave();
         throw new ClientError('53300', refusal);
       }
-      this.#counts.set(key, own() + 1);
       taken.push(key);
     };
     if (usesReserve)

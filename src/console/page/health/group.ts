@@ -15,7 +15,7 @@ import {
 import { t } from './texts.ts';
 import { becauseOf, reason, type Reason, type ReasonCode } from '../../../model/health.ts';
 import { labelOf, proxiesOf } from '../../../decide/cluster/routers.ts';
-import { groupReasons } from '../../../decide/health/reasons.ts';
+import { groupReasons } from '../../../decide/health/compat.ts';
 import { reasonWords } from './reasons.ts';
 import { lockVerdict } from '../views/activity/verdict.ts';
 

@@ -15,7 +15,8 @@ import {
   type Scene,
 } from './group.ts';
 import { t } from './texts.ts';
-import { clusterReasons, stepOf } from '../../../decide/health/reasons.ts';
+import { clusterReasons } from '../../../decide/health/compat.ts';
+import { stepOf } from '../../../decide/health/reasons.ts';
 
 /** Why the page has no news. */
 export interface Outage {
