@@ -1,6 +1,7 @@
 /** Finds the statements in a script for `pgorbit sql`. */
+import { withoutComments } from '../wire/sql-scanner.ts';
 
-/** The scanner is loaded only here, because that takes longer than a statement given with -c. */
+/** PostgreSQL's scanner is loaded only here, because that takes longer than a statement given with -c. */
 export async function statementsOfScript(text: string): Promise<string[]> {
   const { loadScanner, splitStatements } = await import('../sharding/plan/split-statements.ts');
   await loadScanner();
@@ -9,6 +10,6 @@ export async function statementsOfScript(text: string): Promise<string[]> {
 
 /** What only psql can run, if this is such a statement: a backslash command, or COPY with its data. */
 export function needsPsql(statement: string): string | null {
-  const text = statement.replace(/^(?:\s|--[^\n]*|\/\*.*?\*\/)*/s, '');
+  const text = withoutComments(statement).trimStart();
   return /^\\\S*|^copy\s[^']*\sfrom\s+stdin\b/i.exec(text)?.[0] ?? null;
 }

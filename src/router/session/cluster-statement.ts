@@ -4,6 +4,7 @@
  */
 import { int16, message } from '../../wire/buffer.ts';
 import { ClientError } from '../../wire/server.ts';
+import { withoutComments } from '../../wire/sql-scanner.ts';
 import type { MemberOperation } from '../../topology/member-operation.ts';
 
 const MEMBER = `'([^']+)'`;
@@ -27,13 +28,10 @@ const OTHERWISE: [string, string][] = [
 ];
 
 const START = /^\s*alter\s+system\s+dma\s+/i;
-const CONSTANT_OR_COMMENT = /'[^']*'|--[^\n]*|\/\*.*?\*\//gs;
 
 /** @throws ClientError */
 export function operationOf(statement: string): MemberOperation {
-  const text = statement
-    .replace(START, '')
-    .replace(CONSTANT_OR_COMMENT, (found) => (found.startsWith("'") ? found : ' '))
+  const text = withoutComments(statement.replace(START, ''))
     .trim()
     .replace(/[\s;]+$/, '');
   const match = (pattern: string): RegExpExecArray | null =>

@@ -33,7 +33,10 @@ export const KEEP_IN_PROCESS =
 export const DIFFER_ON_REPLICA =
   /\bpg_(?:stat_|statio_|locks\b|sequence(?:s\b|_last_value)|replication_|(?!column)\w{1,20}_size\b)/i;
 
-/** Blanks and comments. They are bounded and match in only one way, so that no text takes long. */
+/**
+ * White space and comments within a match. The scanner can't remove them first, because it is not
+ * known where this text's strings end. The pattern is bounded, so that no text takes long.
+ */
 const BLANK = String.raw`(?:\s|/\*(?:[^*/]|\*(?!/)|/(?!\*)){0,500}\*/|--[^\n]{0,500}\n)`;
 const GAP = `${BLANK}{0,200}`;
 const NOISE = new RegExp(`"|${BLANK}`, 'g');

@@ -2,9 +2,11 @@
  * Finds the statements that code builds for EXECUTE. One is known only if it consists of constants
  * and of quoted names and values. Any other can do anything. Pure.
  */
+import { tokenAt } from '../../wire/sql-scanner.ts';
 
-/** Stand for a name and for a value that the code computes. */
+/** The placeholder for an identifier that is known only at run time, as from quote_ident(). */
 export const SOME_NAME = '"\ufffd"';
+/** The placeholder for a literal that is known only at run time, as from quote_literal(). */
 const SOME_VALUE = ' $0 ';
 
 interface Token {
@@ -14,48 +16,36 @@ interface Token {
   value?: string | null;
 }
 
-const START =
-  /--[^\n\r]*|\/\*|[eE]?'|\$(?:[a-zA-Z_\u0080-\uffff][\w\u0080-\uffff]*)?\$|"[^"]*"|[\w$\u0080-\uffff]+|\|\||\S/g;
 const DEEPEST = 5;
 
 function tokensOf(text: string): Token[] {
   const tokens: Token[] = [];
-  const start = new RegExp(START);
-  for (let match = start.exec(text); match !== null; match = start.exec(text)) {
-    const [word] = match;
-    const from = start.lastIndex;
-    if (word === '/*') start.lastIndex = endOfComment(text, from);
-    else if (/^e?'$/i.test(word)) {
-      const end = endOfString(text, from, word !== "'");
-      let value = text.slice(from, end).replaceAll("''", "'");
-      if (word !== "'") value = value.replaceAll(/\\[nr]/g, '\n').replaceAll('\\t', ' ');
-      tokens.push({ word: "'", value: word !== "'" && value.includes('\\') ? null : value });
-      start.lastIndex = end + 1;
-    } else if (/^\$.*\$$/.test(word)) {
-      const found = text.indexOf(word, from);
-      const end = found < 0 ? text.length : found;
-      tokens.push({ word: "'", value: text.slice(from, end) });
-      start.lastIndex = end + word.length;
-    } else if (!word.startsWith('--'))
-      tokens.push({ word: word.startsWith('"') ? word : word.toLowerCase() });
+  for (let start = 0; start < text.length;) {
+    const { word, end, content } = tokenAt(text, start);
+    if (content !== null) {
+      const opening = text.slice(start, content.start);
+      // Unicode escapes are not decoded. Their prefix stays visible, so that nothing relies on them.
+      if (opening[1] === '&') tokens.push({ word: 'u' }, { word: '&' });
+      tokens.push(
+        word === '"'
+          ? { word: text.slice(content.start - 1, end) }
+          : { word, value: valueOf(opening, text.slice(content.start, content.end)) },
+      );
+    } else if (word === '|' && text[start - 1] === '|' && tokens.at(-1)?.word === '|')
+      tokens.at(-1)!.word = '||';
+    else if (word !== '') tokens.push({ word });
+    start = end;
   }
   return tokens;
 }
 
-function endOfComment(text: string, at: number): number {
-  for (let depth = 1; depth > 0 && at < text.length;) {
-    const step = Number(text.startsWith('/*', at)) - Number(text.startsWith('*/', at));
-    depth += step;
-    at += step === 0 ? 1 : 2;
-  }
-  return at;
-}
-
-function endOfString(text: string, at: number, hasEscapes: boolean): number {
-  for (; at < text.length; at += 1)
-    if (text.startsWith("''", at) || (hasEscapes && text[at] === '\\')) at += 1;
-    else if (text[at] === "'") break;
-  return at;
+/** The value of a string constant; null if it has other escapes than white space. */
+function valueOf(opening: string, content: string): string | null {
+  if (opening[0] === '$') return content;
+  const value = content.replaceAll("''", "'");
+  if (opening.length !== 2) return value;
+  const unescaped = value.replaceAll(/\\[nr]/g, '\n').replaceAll('\\t', ' ');
+  return unescaped.includes('\\') ? null : unescaped;
 }
 
 export interface Unfolded {

@@ -4,6 +4,7 @@
  * begun. The guards in the servers (guards.sql.ts) refuse the rest.
  */
 import { ClientError } from '../../wire/server.ts';
+import { withoutComments } from '../../wire/sql-scanner.ts';
 import { USES_NO_TABLES } from './definitions.sql.ts';
 import { Unread } from './unread.ts';
 
@@ -80,7 +81,6 @@ const READS_MOMENT = /^(?:clock_timestamp|timeofday)$/;
 /** The body of an aggregate only lists its functions (definitions.sql.ts). */
 const AGGREGATE = /^(?:\S+\(\) ){3}$/;
 const PICKS_ROWS = /\b(?:limit|offset|fetch|tablesample)\b/i;
-export const COMMENT = /--.*|\/\*[^]*?\*\//g;
 const FIELD = /\b(?:new|old)\.(?:\w+|"[^"]+")/gi;
 const WORD = /"([^"\n]+)"|[\p{L}_][\p{L}\p{N}_$]*/gu;
 export const OPERATOR = /[-+*/<>=~!@#%^&|`?]+/g;
@@ -94,8 +94,9 @@ export const wordsIn = (text: string, pattern = WORD): string[] =>
 
 /** Returns the names of the functions that source code may call. */
 export function callsIn(code: string): string[] {
-  // A comment can stand before the parenthesis, but what looks like one can also be in a string.
-  const texts = [...new Set([code, code.replaceAll(COMMENT, ' ')])];
+  // A comment can stand before the parenthesis, also in quoted code. The code is searched as it is
+  // too, because another language may mean something else by what looks like a comment.
+  const texts = [...new Set([code, withoutComments(code, 3)])];
   return texts.flatMap((text) => [
     ...wordsIn(text, CALL),
     ...(NOTIFIES.test(text) ? ['pg_notify'] : []),

@@ -4,8 +4,9 @@
  */
 import type { Node, RangeVar, TypeCast, UpdateStmt } from 'libpg-query';
 import { ClientError } from '../../wire/server.ts';
+import { withoutComments } from '../../wire/sql-scanner.ts';
 import { notSupported } from '../nodes.ts';
-import { callsIn, COMMENT, TEMPORARY } from '../catalog/routines.ts';
+import { callsIn, TEMPORARY } from '../catalog/routines.ts';
 import { Unread } from '../catalog/unread.ts';
 import { isTimeFunction } from './time.ts';
 import { hiddenCallsIn, namesBehind } from './hidden-calls.ts';
@@ -268,7 +269,7 @@ function checkTarget(target: Relation, tables: Tables): void {
       'i',
     );
     for (const trigger of triggers) {
-      const bodies = routines.named(trigger).map(({ body }) => body.replaceAll(COMMENT, ''));
+      const bodies = routines.named(trigger).map(({ body }) => withoutComments(body, 1));
       if (key !== undefined && bodies.some((body) => assignsKey.test(body)))
         throw notSupported(
           `trigger function ${trigger} may change the distribution column of table "${name}"`,

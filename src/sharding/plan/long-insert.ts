@@ -1,6 +1,6 @@
 /** Cuts an INSERT with many rows into statements that are short enough to be parsed between those of others. */
+import { tokenAt } from '../../wire/sql-scanner.ts';
 import { CONSTANT } from './long-lists.ts';
-import { tokenAt } from './sql-text.ts';
 import { LONG_TEXT, type Work } from './turns.ts';
 
 export interface LongInsert {

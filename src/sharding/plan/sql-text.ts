@@ -1,7 +1,8 @@
 /**
- * The text of a statement as a list of tokens, for cutting it and replacing parts of it ("Lexical
- * Structure" in PostgreSQL's manual). Positions are in bytes, as in parse trees.
+ * The text of a statement as a list of tokens, for cutting it and replacing parts of it. Positions
+ * are in bytes, as in parse trees.
  */
+import { tokenAt } from '../../wire/sql-scanner.ts';
 import { LONG_TEXT } from './turns.ts';
 
 export interface Token {
@@ -17,27 +18,6 @@ export interface Replacement {
   start: number;
   end: number;
   text: string;
-}
-
-const TOKEN =
-  /[ \t\n\r\f\v]+|--[^\n\r]*|\/\*|e'|u&["']|\$(?:[a-z_\x80-\xff][\w\x80-\xff]*)?\$|\$\d+|[\w\x80-\xff][\w$\x80-\xff]*|[^]/iy;
-
-/**
- * Reads one token. Its word is empty for blanks and comments.
- * @param source the bytes of a text, read as latin1
- */
-export function tokenAt(source: string, start: number): Pick<Token, 'word' | 'end'> {
-  TOKEN.lastIndex = start;
-  const [found] = TOKEN.exec(source)!;
-  const [word, end] = [found.toLowerCase(), start + found.length];
-  if (word === '/*') return { word: '', end: endOfComment(source, end) };
-  if (word.startsWith('--') || word[0]! <= ' ') return { word: '', end };
-  const last = word.at(-1)!;
-  if (last === "'" || last === '"')
-    return { word: last, end: endOfQuoted(source, end, last, word === "e'") };
-  if (word.length === 1 || word[0] !== '$' || last !== '$') return { word, end };
-  const closing = source.indexOf(found, end);
-  return { word: "'", end: closing < 0 ? source.length : closing + found.length };
 }
 
 export class SqlText {
@@ -142,25 +122,6 @@ export class SqlText {
     }
     return result + this.#bytes.toString('utf8', at, this.tokens.at(-1)?.end);
   }
-}
-
-function endOfComment(source: string, from: number): number {
-  let at = from;
-  for (let depth = 1; depth > 0 && at < source.length;) {
-    const pair = source.slice(at, at + 2);
-    const change = pair === '/*' ? 1 : pair === '*/' ? -1 : 0;
-    depth += change;
-    at += change === 0 ? 1 : 2;
-  }
-  return at;
-}
-
-function endOfQuoted(source: string, from: number, quote: string, hasEscapes: boolean): number {
-  for (let at = from; at < source.length; at += 1) {
-    if (hasEscapes && source[at] === '\\') at += 1;
-    else if (source[at] === quote && source[(at += 1)] !== quote) return at;
-  }
-  return source.length;
 }
 
 /** Returns an upper bound for the depth of a statement's parse tree. Long lists do not add to it. */
