@@ -7,7 +7,7 @@ import { readSql } from './sql-input.ts';
 export interface CheckOptions {
   sql?: string[];
   command?: string[];
-  database?: string;
+  db?: string;
 }
 
 export const checkOptions = (command: Command): Command =>
@@ -22,7 +22,7 @@ export const checkOptions = (command: Command): Command =>
       'SQL that must run on the copy without an error, and return true if it returns one boolean; can be repeated',
       collect,
     )
-    .option('-d, --database <name>', 'the database in which the checks run (default: postgres)');
+    .option('-d, --db <name>', 'the database in which the checks run (default: postgres)');
 
 export async function checksOf(context: Context, options: CheckOptions): Promise<DrillCheck[]> {
   const files = await Promise.all(

@@ -57,3 +57,28 @@ describe.each([
 it('gives a former name before a subcommand the meaning that it has there', async () => {
   expect((await parse('backup --from x ls')).outcome).toEqual({ repo: 'x' });
 });
+
+describe.each([
+  'sql',
+  'uri',
+  'top',
+  'verify',
+  'rebalance',
+  'restore',
+  'drill s1',
+  'backup verify',
+  'branch uri b',
+])('%s --database', (command) => {
+  it('means --db', async () => {
+    const present = await parse(`${command} --db x --db y`);
+    expect(present.outcome).toMatchObject({ db: command === 'restore' ? ['x', 'y'] : 'y' });
+    expect(await parse(`${command} --database x --database=y`)).toEqual(present);
+    expect(await parse(`${command} --db x --database y`)).toEqual(present);
+  });
+
+  it('is not in the help', async () => {
+    const { printed } = await parse(`${command} --help`);
+    expect(printed).toContain('--db <name>');
+    expect(printed).not.toContain('--database');
+  });
+});

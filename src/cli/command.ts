@@ -1,5 +1,5 @@
 /** Defines how a command is declared with the library commander, and how it is run. */
-import { Command as Commander, type ErrorOptions, Option } from 'commander';
+import { Command as Commander, type ErrorOptions, Help, Option } from 'commander';
 import { PgorbitError } from '../system/errors.ts';
 import type { Context, CommonOptions } from './context.ts';
 import { hintForTask, meantBy } from './suggest.ts';
@@ -18,6 +18,18 @@ export const pathOf = (command: Commander): string[] => [
   ...(command.parent === null ? [] : pathOf(command.parent)),
   command.name(),
 ];
+
+/** The second spelling of a subcommand, which every group of commands accepts. */
+const LONG_SPELLINGS: Readonly<Record<string, string>> = { ls: 'list', rm: 'remove' };
+
+const withoutLongSpelling = (command: Commander, text: string): string =>
+  text.replace(`|${LONG_SPELLINGS[command.name()]}`, '');
+
+/** The configuration of commander's help, which would show an alias as `ls|list`. */
+export const HELP: Partial<Help> = {
+  subcommandTerm: (command) => withoutLongSpelling(command, new Help().subcommandTerm(command)),
+  commandUsage: (command) => withoutLongSpelling(command, new Help().commandUsage(command)),
+};
 
 export class Command extends Commander {
   readonly #begin: (options: CommonOptions) => Context;
@@ -67,7 +79,8 @@ export class Command extends Commander {
   /** Adds a subcommand, and returns it. */
   sub(name: string, summary: string): Command {
     const sentence = `${summary.charAt(0).toUpperCase()}${summary.slice(1)}.`;
-    return this.command(name).summary(summary).description(sentence);
+    const command = this.command(name).summary(summary).description(sentence);
+    return name in LONG_SPELLINGS ? command.alias(LONG_SPELLINGS[name]!) : command;
   }
 
   /** Adds examples to the help text, one on each line. */
@@ -103,12 +116,24 @@ export class Command extends Commander {
     return options;
   }
 
+  /** Makes `--database` a hidden alias of `--db`, if the command has that option. */
+  #aliasDb(): this {
+    const db = this.options.find(({ long }) => long === '--db');
+    if (db === undefined) return this;
+    const alias = new Option('--database <name>', '--db').hideHelp();
+    return this.addOption(
+      Object.assign(alias, { attributeName: () => 'db', parseArg: db.parseArg }),
+    );
+  }
+
   /** Sets the function that runs the command, and adds the common options. */
   run<O extends object>(work: Work<O>): void {
-    this.commonOptions().action(async () => {
-      const options = this.#given() as O & CommonOptions;
-      await work(this.#begin(options), this.processedArgs as (string | undefined)[], options);
-    });
+    this.#aliasDb()
+      .commonOptions()
+      .action(async () => {
+        const options = this.#given() as O & CommonOptions;
+        await work(this.#begin(options), this.processedArgs as (string | undefined)[], options);
+      });
   }
 
   commonOptions(): this {

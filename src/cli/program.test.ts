@@ -36,7 +36,7 @@ describe('the command line', () => {
     'wal ls',
     'wal verify',
     'volume create',
-    'volume list',
+    'volume ls',
     'volume du',
     'volume reclaim',
     'volume grow',
@@ -44,7 +44,7 @@ describe('the command line', () => {
     'host add',
     'host ls',
     'host token',
-    'host remove',
+    'host rm',
     'host replace',
     'host admin-token',
     'agent install-service',
@@ -84,6 +84,29 @@ describe('the command line', () => {
     expect(out).toContain('--json');
   });
 
+  it.each([
+    ...['backup', 'branch', 'engine', 'host', 'undo', 'volume', 'wal'].map((group) => [
+      group,
+      'ls',
+      'list',
+    ]),
+    ...['backup', 'branch', 'host'].map((group) => [group, 'rm', 'remove']),
+  ])('takes `%s %s` also as `%s`, and shows only the first', async (group, shown, alias) => {
+    const help = await pgorbit(group, shown, '--help');
+    expect(help.out).toMatch(`Usage: pgorbit ${group} ${shown} [options]`);
+    expect(await pgorbit(group, alias, '--help')).toEqual(help);
+    const terms = (await pgorbit(group, '--help')).out.match(/^ {2}[a-z|]+/gm);
+    expect(terms).toContain(`  ${shown}`);
+    expect(terms).not.toContain(`  ${alias}`);
+  });
+
+  it.each(COMMANDS.map(({ name }) => name))(
+    'has no heading of the main help for %s',
+    async (name) => {
+      expect((await pgorbit(name, '--help')).out).not.toContain('This machine:');
+    },
+  );
+
   it('takes --from of `add standby` as its group', async () => {
     const { code, err } = await pgorbit('add', 'standby', '--from', 'a', '--group', 'b');
     expect(code).toBe(2);
@@ -93,9 +116,9 @@ describe('the command line', () => {
   it.each([
     ['statsu', 'did you mean `pgorbit status`?'],
     ['switch', 'did you mean `pgorbit switchover`?'],
-    ['branch list', 'did you mean `pgorbit branch ls`?'],
+    ['branch delete', 'did you mean `pgorbit branch rm`?'],
     ['uri --membr=n1', 'did you mean `pgorbit uri --member`?'],
-    ['uri --database x', 'did you mean `pgorbit uri --db`?'],
+    ['uri --dbname x', 'did you mean `pgorbit uri --db`?'],
     ['failover', '`pgorbit switchover` replaces'],
     ['create', '`pgorbit up` creates'],
     ['user', '`pgorbit add database NAME`'],

@@ -7,7 +7,7 @@ import { CommanderError } from 'commander';
 import { onFirstGap } from '../backup/gaps.ts';
 import { readFileSync } from '../system/paths/fs.ts';
 import { PgorbitError, toReport, hasCode } from '../system/errors.ts';
-import { Command } from './command.ts';
+import { Command, HELP } from './command.ts';
 import { COMMANDS } from './commands/index.ts';
 import { Interrupted } from '../common/control.ts';
 import { type Surroundings, Context, type CommonOptions } from './context.ts';
@@ -81,22 +81,21 @@ async function buildProgram(
   surroundings: Surroundings,
   begin: (options: CommonOptions) => Context,
 ): Promise<Command> {
+  const help = (): Command =>
+    new Command('help', begin)
+      .argument('[command]')
+      .summary('the help of a command')
+      .description('The help of a command.');
   const program = new Command('pgorbit', begin)
     .description('Clusters of unpatched PostgreSQL, with failover, pooling, backups and sharding.')
     .usage('COMMAND [options]')
     .version(RELEASE, '-V, --version', 'the version of pgorbit')
     .helpOption('-h, --help', 'this help')
-    .addHelpCommand(
-      new Command('help', begin)
-        .argument('[command]')
-        .summary('the help of a command')
-        .description('The help of a command.')
-        .helpGroup('This machine:'),
-    )
+    .addHelpCommand(help())
     .exitOverride()
     .enablePositionalOptions()
     .showSuggestionAfterError(false)
-    .configureHelp({ showGlobalOptions: false })
+    .configureHelp(HELP)
     .configureOutput({
       writeOut: (text) => void surroundings.stdout.write(text),
       // Errors are printed by report(), so that all have the same format.
@@ -112,6 +111,8 @@ async function buildProgram(
       .definedIn(entry.load);
     if (entry.name === wanted) await command.load();
   }
+  // The commands have inherited the first `help`, which has no heading of its own.
+  program.addHelpCommand(help().helpGroup('This machine:'));
   program.addHelpText(
     'after',
     `

@@ -27,10 +27,9 @@ const TASKS: readonly (readonly [words: string, hint: string])[] = [
 ];
 
 const SYNONYMS: readonly (readonly string[])[] = [
-  ['ls', 'list'],
   ['rm', 'remove', 'delete', 'drop'],
   ['add', 'create', 'new'],
-  ['--db', '--database', '--dbname'],
+  ['--db', '--dbname'],
   ['--user', '--username', '--role'],
   ['--ca', '--sslrootcert', '--tls', '--ssl'],
 ];

@@ -126,6 +126,9 @@ function formerNames(commands: readonly Commander[]): string {
   ]);
   return markdown(
     ['command', 'also accepted', 'name'],
-    rows.map((cells) => cells.map((cell) => `\`${cell}\``)),
+    // The page names the spellings that all commands share in a sentence.
+    rows
+      .filter(([, , name]) => !['ls', 'rm', '--db'].includes(name!))
+      .map((cells) => cells.map((cell) => `\`${cell}\``)),
   );
 }

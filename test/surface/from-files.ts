@@ -37,13 +37,20 @@ export async function commands(root: string): Promise<Name[]> {
     }
     return names;
   }
-  const { prototype } = (createRequire(join(root, 'package.json'))('commander') as typeof commander)
-    .Option;
-  const { hideHelp } = prototype;
-  prototype.hideHelp = function () {
+  const { Command, Option } = createRequire(join(root, 'package.json'))(
+    'commander',
+  ) as typeof commander;
+  const { hideHelp } = Option.prototype;
+  const { configureHelp } = Command.prototype;
+  function unchanged(this: unknown): unknown {
     return this;
-  };
-  return below([]).finally(() => (prototype.hideHelp = hideHelp));
+  }
+  Object.assign(Option.prototype, { hideHelp: unchanged });
+  Object.assign(Command.prototype, { configureHelp: unchanged });
+  return below([]).finally(() => {
+    Object.assign(Option.prototype, { hideHelp });
+    Object.assign(Command.prototype, { configureHelp });
+  });
 }
 
 export async function errorCodes(root: string): Promise<Name[]> {

@@ -12,7 +12,7 @@ test('every command is in a tour, and the tours name only commands', () => {
 test.each([
   'adopt --finish',
   'branch create --at',
-  'host remove --force',
+  'host rm --force',
   'promote --as',
   'restore --as',
   'restore --in-place',

@@ -126,11 +126,9 @@ step('`rotate credentials` replaces what the lost machine knew', async () => {
   await healthy(h1);
 });
 
-step('`host remove --force` removes a lost host with its replica', async () => {
+step('`host rm --force` removes a lost host with its replica', async () => {
   await loseH3();
-  expect(await h1.cli('host', 'remove', 'h3', '--force', '--yes')).toMatchObject(
-    NAMES_KEPT_PASSWORD,
-  );
+  expect(await h1.cli('host', 'rm', 'h3', '--force', '--yes')).toMatchObject(NAMES_KEPT_PASSWORD);
   await expect
     .poll(() => h1.call('GET /v1/status', {}), WAIT)
     .toMatchObject({

@@ -44,7 +44,7 @@ async function mark(member: string): Promise<string> {
   return file;
 }
 
-step('`scale` adds a replica on the volume that `volume list` shows', async () => {
+step('`scale` adds a replica on the volume that `volume ls` shows', async () => {
   a = await tour.open({ PGORBIT_CLUSTER: 'a' });
   const { volume, firstPort } = a;
   await a.up(sharedManifest({ cluster: 'a', version: 18, volume, firstPort, replicas: 0 }));
@@ -52,7 +52,7 @@ step('`scale` adds a replica on the volume that `volume list` shows', async () =
   await tour.startWriter(() => targetsIn(a));
   await a.must('scale', '--replicas', '1');
   await follows(a, a, 'n2');
-  expect(await volumes('list')).toMatchObject([{ name: 'main', path: volume }]);
+  expect(await volumes('ls')).toMatchObject([{ name: 'main', path: volume }]);
 });
 
 step(

@@ -31,7 +31,7 @@ export function verify(command: Command): void {
   );
   command.run<Options>(async (context, [wanted = 'latest'], options) => {
     if (options.restore === true) return restore(context, wanted, options);
-    const stray = (['sql', 'command', 'database', 'dir'] as const).find((one) => one in options);
+    const stray = (['sql', 'command', 'db', 'dir'] as const).find((one) => one in options);
     if (stray !== undefined)
       throw new PgorbitError('usage', `--${stray} concerns the copy of a test restore`, {
         hint: 'add --restore',
@@ -81,7 +81,12 @@ export function verify(command: Command): void {
 
 async function restore(context: Context, backup: string, options: Options): Promise<void> {
   const checks = await checksOf(context, options);
-  const { passed, parts } = await testRestore(context, { ...options, backup, checks });
+  const { passed, parts } = await testRestore(context, {
+    ...options,
+    database: options.db,
+    backup,
+    checks,
+  });
   const { system, info, record } = parts[0]!;
   const tests = parts.map((part) => part.record);
   for (const test of tests) context.out.text(renderTest(context, test, tests.length > 1));

@@ -10,7 +10,7 @@ export const define: Define = (command) => {
   );
   command.run<CheckOptions>(async (context, [wanted = ''], options) => {
     const checks = await checksOf(context, options);
-    const { member, result } = await drill(context, wanted, checks, options.database ?? 'postgres');
+    const { member, result } = await drill(context, wanted, checks, options.db ?? 'postgres');
     const { point, seconds } = result;
     context.out.text(
       [

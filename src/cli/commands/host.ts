@@ -10,7 +10,7 @@ export const define: Define = (command) => {
   add(command.sub('add', 'name a machine in the manifest, and make a token for it to join'));
   list(command.sub('ls', 'the hosts, and whether they have joined'));
   token(command.sub('token', 'another token for a host that has not joined yet'));
-  remove(command.sub('remove', 'remove a host that has no members, or whose machine is lost'));
+  remove(command.sub('rm', 'remove a host that has no members, or whose machine is lost'));
   replace(command.sub('replace', 'a token with which an empty machine replaces a lost one'));
   adminToken(
     command.sub(
@@ -90,7 +90,7 @@ function remove(command: Command): void {
   command
     .argument('<name>', 'the host')
     .option('--force', 'remove a host that does not answer, together with its members');
-  withLeaving(command).example('pgorbit host remove h2\npgorbit host remove h3 --force');
+  withLeaving(command).example('pgorbit host rm h2\npgorbit host rm h3 --force');
   command.run<Leaving & { force?: boolean }>(async (context, [name = ''], options) => {
     const { force = false, keepCredentials = false } = options;
     const wish = { name, ...(force && { force }), ...(keepCredentials && { keepCredentials }) };

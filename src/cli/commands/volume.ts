@@ -17,7 +17,7 @@ import { parseChoice, parseSize, parseSpan } from '../quantities.ts';
 
 export const define: Define = (command) => {
   create(command.sub('create', 'make a volume in an image file and mount it (root)'));
-  list(command.sub('list', 'the volumes of the cluster'));
+  list(command.sub('ls', 'the volumes of the cluster'));
   usage(command.sub('du', 'what each member occupies alone, and what they share'));
   reclaim(command.sub('reclaim', 'give space back: share WAL again, reclone large replicas'));
   grow(command.sub('grow', 'make an image volume larger, while it is used (root)'));
@@ -56,7 +56,7 @@ function create(command: Command): void {
 }
 
 function list(command: Command): void {
-  command.example('pgorbit volume list');
+  command.example('pgorbit volume ls');
   command.run(async (context) => {
     const { volumes } = await withCluster(context, (cluster) => cluster.status());
     context.out.text(

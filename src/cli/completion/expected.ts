@@ -47,7 +47,9 @@ export function expectedAt(program: Command, before: readonly string[], current:
       if (found?.value === undefined) open = found?.option;
       else given.set(found.option.name(), found.value);
     } else if (word !== 'help' || command.commands.length === 0) {
-      const sub = command.commands.find((one) => operands === 0 && one.name() === word);
+      const sub = command.commands.find(
+        (one) => operands === 0 && [one.name(), ...one.aliases()].includes(word),
+      );
       if (sub === undefined) operands += 1;
       else command = sub;
     }

@@ -37,7 +37,7 @@ export const VALUES: readonly (readonly [RegExp, Values])[] = [
   [/ --as /, {}],
   [/^completion <shell>/, oneOf(...SHELLS)],
   [/^branch (uri|reset|rm) <name>/, names('branch')],
-  [/^host (token|remove|replace) <name>/, names('host')],
+  [/^host (token|rm|replace) <name>/, names('host')],
   [/^console revoke <name>/, names('token')],
   [/^console.* --role /, oneOf('viewer', 'operator')],
   [/^operations <id>/, names('operation')],
