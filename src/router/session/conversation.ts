@@ -124,7 +124,7 @@ export class Conversation {
   #copiesIn = false;
   /** Whether the server's failed transaction only stands in for one that was lost. */
   #standsIn = false;
-  /** The request that repeats an undone one. Its transaction has run nothing, and can begin anew. */
+  /** The number of the request that retries after rewind(). Its transaction can begin on any server. */
   #rewoundAt = 0;
 
   get status(): TransactionStatus {

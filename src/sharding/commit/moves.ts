@@ -11,13 +11,13 @@ import { GTM, onAll } from '../nodes.ts';
 import type { Transaction } from './transaction.ts';
 
 export interface Move {
-  /** The OIDs on the gtm of those of its tables that other transactions know. */
+  /** The moved tables, by their OIDs on the gtm, except those that this transaction has created. */
   tables: readonly string[];
-  /** The datanodes that had their rows, or have them now. */
+  /** The datanodes that held the tables' rows before the move, or hold them after it. */
   nodes: readonly string[];
-  /** The session's settings at that time, with a role that may alter the tables. */
+  /** The session's settings at the time of the move, with a role that may alter the tables. */
   state: SessionState;
-  /** As in Database. */
+  /** Whether the gtm has the functions that limit a change of the catalog to some tables. */
   hasScopes: boolean;
 }
 

@@ -195,7 +195,7 @@ export async function answerOf(backend: Backend, sql: string, { write }: Context
 /**
  * Executes the statement on the gtm, and distributes the tables that it creates. If the statement
  * conflicts with the automatically chosen distribution of a table, that is changed first.
- * @param isUndone whether only such changes of distributions are kept
+ * @param rollBack whether to roll the statement back, and keep only the redistributions that it caused
  * @returns the answer, and the OIDs of the only relations that it can have changed, if they are known
  */
 export async function defineOnGtm(
@@ -204,7 +204,7 @@ export async function defineOnGtm(
   statement: Node,
   clause: DistributionClause,
   context: Context,
-  isUndone = false,
+  rollBack = false,
 ): Promise<{ end: Buffer; scope: string[] | null }> {
   const { database, transaction } = context;
   const kind = kindOf(statement);
@@ -248,7 +248,7 @@ export async function defineOnGtm(
       tellOfMove(remedy, found.error, context);
       if (!isNew) continue attempts;
     }
-    await gtm.run(`${isUndone ? 'rollback to pgorbit_define; ' : ''}release pgorbit_define`);
+    await gtm.run(`${rollBack ? 'rollback to pgorbit_define; ' : ''}release pgorbit_define`);
     return { end, scope };
   }
 }

@@ -70,7 +70,10 @@ export async function withConstantBounds(text: string, context: Context): Promis
   return replacements.length === 0 ? text : sql.with(replacements);
 }
 
-/** Evaluates the calls in ALTER COLUMN … USING that have one value in a statement, but another on each node. */
+/**
+ * Replaces the calls of stable functions in ALTER COLUMN … USING, such as now(), by their values.
+ * Each node would otherwise compute its own value.
+ */
 export async function withConstantCalls(written: string, context: Context): Promise<string> {
   const commandsIn = (text: string): Node[] => {
     const statement = parseStatement(text);
@@ -142,7 +145,10 @@ const DEFINED = `select pg_catalog.json_agg(${NAME}) from pg_catalog.pg_class
     and not relnamespace ${EQ} 11 and oid ${EQ} any (array(select relation from pg_catalog.pg_lock_status()
       where pid ${EQ} pg_catalog.pg_backend_pid() and mode operator(pg_catalog.~) '^(Share|AccessExclusive)'))`;
 
-/** What the rows of a table can keep DDL from changing. */
+/**
+ * A query for the columns, constraints and unique indexes of tables. DDL that changes these can
+ * fail because of a table's rows, and so succeed on some nodes only.
+ */
 const definitionsOf = (names: readonly string[]): string => `
   select pg_catalog.string_agg(one, ' ' order by one collate pg_catalog."C") from pg_catalog.pg_class c, pg_catalog.concat(${NAME},
     array(select (attname, atttypid::pg_catalog.regtype, atttypmod, attnotnull) from pg_catalog.pg_attribute

@@ -61,7 +61,7 @@ export const merge = call({
 
 export const look = call({
   name: 'GET /v1/undo',
-  summary: 'How far such a task is; waits a moment for its end',
+  summary: 'The progress of a search, an undo or a merge; waits briefly for its result',
   request: z.strictObject({
     id: name,
     seen: z.string().regex(/^\d+$/).describe('how many of its lines the caller has'),
@@ -76,7 +76,7 @@ export const look = call({
 
 export const stop = call({
   name: 'POST /v1/undo/stop',
-  summary: 'Asks such a task to end',
+  summary: 'Cancels a search, an undo or a merge',
   request: z.strictObject({ id: name }),
   answer: nothing,
 });
