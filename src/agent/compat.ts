@@ -1,11 +1,7 @@
 /** What an agent does for the agents of earlier releases. */
-import type { Calls } from '../common/api/calls.ts';
-import type { Identity } from '../common/identity/ca.ts';
-import type { AgentProcess } from '../common/process/pid-file.ts';
-import { RpcClient } from '../common/rpc/client.ts';
+import type { RpcClient } from '../common/rpc/client.ts';
 import { placeIn } from '../common/storage.ts';
 import type { AgentEntry } from '../contract/documents.ts';
-import { isOlder, RELEASE } from '../contract/release.ts';
 import { FRESH_MS, leaseMs, leaseOverMs } from '../decide/group/context.ts';
 import { postgresProcessesIn } from '../engine/fence.ts';
 import { findWatchdogs, startWatchdog } from '../engine/watchdog.ts';
@@ -14,7 +10,6 @@ import type { GroupSpec } from '../model/spec.ts';
 import { traitsOf } from '../model/storage.ts';
 import { activityOf } from '../system/activity.ts';
 import { CLOCK } from '../system/clock.ts';
-import { PgorbitError } from '../system/errors.ts';
 import { commandOf, parentOf, type ProcessId } from '../system/proc.ts';
 
 /** The time that a watchdog gets to suspend a server. */
@@ -43,14 +38,19 @@ function runningPrimaryIn(dataDir: string): ProcessId | undefined {
 }
 
 /**
- * @param here the former agent's answer. 0.1.0 leaves the status out.
- * @param askedAt when it was asked, by CLOCK.now()
+ * Needed for agents up to 0.3.0, which start no watchdogs: gives watchdogs to the primaries of such an
+ * agent before it is replaced. They can then run on until the new agent has a lease, and are guarded if
+ * it never gets one. Without an answer, the new agent suspends such a primary until it has a lease.
  */
-function guardPrimaries(
-  { home, host }: { home: string; host: string },
-  { document, status }: Calls['GET /v1/here']['answer'],
-  askedAt: number,
-): void {
+export async function guardFormer(
+  client: RpcClient,
+  home: string,
+  timeoutMs: number,
+): Promise<void> {
+  const { host } = client.target;
+  const askedAt = CLOCK.now();
+  // 0.1.0 leaves the status out.
+  const { document, status } = await client.call('GET /v1/here', {}, { timeoutMs });
   if (document === null || status === null) return;
   const { id, spec } = document;
   for (const group of Object.values(spec.groups)) {
@@ -65,29 +65,6 @@ function guardPrimaries(
       const leftMs = (): number => askedAt + graceMs(group) - CLOCK.now();
       startWatchdog(server, { leftMs, killAfterMs: KILL_AFTER_MS });
     }
-  }
-}
-
-/**
- * Needed for agents up to 0.3.0, which start no watchdogs: gives watchdogs to the primaries of such an
- * agent before it is replaced. They can then run on until the new agent has a lease, and are guarded if
- * it never gets one. Without an answer, the new agent suspends such a primary until it has a lease.
- */
-export async function guardFormer(
-  { listens, release }: AgentProcess,
-  place: { home: string; host: string },
-  identity: Identity,
-  timeoutMs: number,
-): Promise<void> {
-  if (listens === null || !isOlder(release, RELEASE)) return;
-  const client = new RpcClient({ ...listens, host: place.host }, identity);
-  try {
-    const askedAt = CLOCK.now();
-    guardPrimaries(place, await client.call('GET /v1/here', {}, { timeoutMs }), askedAt);
-  } catch (error) {
-    if (!(error instanceof PgorbitError)) throw error;
-  } finally {
-    client.close();
   }
 }
 

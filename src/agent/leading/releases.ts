@@ -12,7 +12,7 @@ type Reported = ReadonlyMap<string, { release: string }>;
 
 /**
  * The document with the reported releases; the same object if it has them already. When a host has
- * gone back to an older release, the silent hosts may have done so too, so theirs are forgotten.
+ * been downgraded, the silent hosts may have done so too, so theirs are forgotten.
  */
 export function withReleases(agents: AgentsDocument, reported: Reported): AgentsDocument {
   const entries = Object.entries(agents);

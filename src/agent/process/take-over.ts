@@ -5,14 +5,15 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { FileLog } from '../../consensus/log/file-log.ts';
+import { isOlder, RELEASE } from '../../contract/release.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { raftDir } from '../../system/home.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { Identity } from '../../common/identity/ca.ts';
 import { Seal } from '../../common/identity/seal.ts';
-import { RpcClient } from '../../common/rpc/client.ts';
+import { RpcClient, type RpcTarget } from '../../common/rpc/client.ts';
 import { stopAgent, refuseDowngrade } from '../../common/process/launch.ts';
-import { type AgentProcess, LEADER, runningAgent } from '../../common/process/pid-file.ts';
+import { LEADER, runningAgent } from '../../common/process/pid-file.ts';
 import { guardFormer } from '../compat.ts';
 
 export interface Predecessor {
@@ -40,8 +41,17 @@ export async function takeOver(
   if (agent === null) return null;
   refuseDowngrade(host, agent);
   const vote = await FileLog.termAndVote(raftDir(dir));
-  const led = await leads(agent, dir, host, identity);
-  await guardFormer(agent, { home, host }, identity, ASK_MS);
+  const { listens, release } = agent;
+  // Repeating what the agent has announced about itself changes nothing. With a host's certificate
+  // it succeeds only on the leading agent, in every release.
+  const led =
+    listens !== null &&
+    (await succeeds({ ...listens, host }, identity, async (client) => {
+      const { publicKey: seal } = await Seal.open(dir);
+      await client.call('POST /v1/announce', { ...listens, seal }, { timeoutMs: ASK_MS });
+    }));
+  if (listens !== null && isOlder(release, RELEASE))
+    await succeeds({ ...listens, host }, identity, (client) => guardFormer(client, home, ASK_MS));
   const stopping = stopAgent(dir);
   while ((await runningAgent(dir))?.pid === agent.pid)
     await Promise.race([stopping, sleep(POLL_MS)]);
@@ -50,21 +60,15 @@ export async function takeOver(
   return { led: led && sameTerm, current: led || !agent.waitsFor.includes(LEADER) };
 }
 
-/**
- * Repeats what the agent has announced about itself. This changes nothing, and with a host's
- * certificate it succeeds only on the leading agent, in every release.
- */
-async function leads(
-  { listens }: AgentProcess,
-  dir: string,
-  host: string,
+/** Runs `work` with a client for the agent. False if the agent refuses a call or does not answer. */
+async function succeeds(
+  target: RpcTarget,
   identity: Identity,
+  work: (client: RpcClient) => Promise<void>,
 ): Promise<boolean> {
-  if (listens === null) return false;
-  const client = new RpcClient({ ...listens, host }, identity);
+  const client = new RpcClient(target, identity);
   try {
-    const { publicKey: seal } = await Seal.open(dir);
-    await client.call('POST /v1/announce', { ...listens, seal }, { timeoutMs: ASK_MS });
+    await work(client);
     return true;
   } catch (error) {
     if (error instanceof PgorbitError) return false;

@@ -9,11 +9,9 @@ import {
   isVoter,
   send,
   voteResult,
+  type Of,
   type RaftState,
 } from './state.ts';
-import type { Message } from './types.ts';
-
-type Of<T extends Message['type']> = Extract<Message, { type: T }>;
 
 /**
  * Whether a committed membership change is not applied yet. Until it is, this node would count

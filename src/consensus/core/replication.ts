@@ -19,11 +19,10 @@ import {
   isVoter,
   others,
   send,
+  type Of,
   type RaftState,
 } from './state.ts';
-import type { ConfChange, Entry, Message } from './types.ts';
-
-type Of<T extends Message['type']> = Extract<Message, { type: T }>;
+import type { ConfChange, Entry } from './types.ts';
 
 // ---------------------------------------------------------------- leader
 

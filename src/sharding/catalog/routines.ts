@@ -18,10 +18,7 @@ export interface Routine {
   usesNoTables: boolean;
   /** The source code. It is empty for functions in C, which are assumed not to use tables. */
   body: string;
-  /**
-   * Whether it returns one value of a definite type. This and the following are missing while the
-   * gtm's agent is that of an earlier release.
-   */
+  /** Whether it returns one value of a definite type. */
   isScalar?: boolean;
   /** Whether it is volatile, and written in a language whose calls are not understood. */
   isOpaque?: boolean;

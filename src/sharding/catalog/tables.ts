@@ -202,7 +202,7 @@ const local = (schema: string, name: string, definition: string | null = null): 
 export class Tables {
   /** The version of the map of row locations. It increases when rows move between datanodes. */
   readonly map: number;
-  /** Whether the gtm has the functions of this release. */
+  /** Whether the gtm has the functions for guards and views, such as pgxc_touched(). */
   readonly isCurrent: boolean;
   /** Whether a cast, operator or domain calls a function of a user, which no statement then names. */
   readonly hasImplicitCode: boolean;

@@ -12,11 +12,8 @@ export const RESTORE_HANDLERS = {
     if (request.action.do !== 'cancel' && cluster !== null) {
       const isMajor = request.action.do === 'upgrade' || request.action.do === 'rollback';
       const { agents } = await currentStatus(agent);
-      requireRelease(
-        agents,
-        'restore-in-place',
-        isMajor ? 'a major upgrade' : 'a restore in place',
-      );
+      const what = isMajor ? 'a major upgrade' : 'a restore in place';
+      requireRelease(agents, 'restore-in-place', what);
       const isDelta = request.action.do === 'begin' && request.action.source.delta === true;
       if (isDelta) requireRelease(agents, 'delta-restore', 'a delta restore');
       if (cluster.document.stopped)
