@@ -1,6 +1,6 @@
 /** Every name that programs could rely on in a release still exists. */
 import { expect, test } from 'vitest';
-import { CHINESE_TITLES } from '../../src/console/page/views/events/titles.ts';
+import { TITLES } from '../../src/console/page/views/events/titles.ts';
 import { OTHER_KINDS, PROBLEM_CODES } from '../../src/system/event-kinds.ts';
 import { ROOT } from '../support/built.ts';
 import { apiFields, commands, errorCodes, manifestKeys } from './from-files.ts';
@@ -39,7 +39,7 @@ test('the console has a Chinese title for every kind of event', () => {
   expect(kinds).toEqual(
     expect.arrayContaining(['promoted', 'disk-full', 'storage-silent', 'replay-paused']),
   );
-  expect(kinds.filter((kind) => !Object.hasOwn(CHINESE_TITLES, kind))).toEqual([]);
+  expect(kinds.filter((kind) => !Object.hasOwn(TITLES, kind))).toEqual([]);
 });
 
 test('views and their columns', async () => {
