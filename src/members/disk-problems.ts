@@ -1,6 +1,6 @@
 /** Judges the space on a member's disk, and says what takes it. Pure. */
 import { formatBytes } from '../common/units.ts';
-import { DISK_READ_ONLY, type DiskSpace, type DiskUsage } from '../model/disk.ts';
+import type { DiskSpace, DiskUsage } from '../model/disk.ts';
 import type { Finding } from './postgres/problems.ts';
 import { makeRoom } from '../model/space.ts';
 
@@ -21,7 +21,7 @@ const HYSTERESIS = 1.2;
 const HELD_BYTES = 32 * MB;
 
 export const READ_ONLY: Finding = {
-  code: DISK_READ_ONLY,
+  code: 'disk-read-only',
   level: 'warning',
   message: 'the disk is read-only: nothing can be written',
   hint: "the kernel's log (`dmesg`) on its machine says why; repair the file system, and mount it again",

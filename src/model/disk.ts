@@ -37,6 +37,3 @@ export const diskReport = object({
   usage: optional(diskUsage),
 });
 export type DiskReport = TypeOf<typeof diskReport>;
-
-/** The code of the problem of a member whose file system can't be written. */
-export const DISK_READ_ONLY = 'disk-read-only';

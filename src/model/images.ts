@@ -57,10 +57,3 @@ export interface StorageHost {
 
 /** What the names of images contain that a restore has replaced, and that only a person discards. */
 export const BEFORE_RESTORE = '.aside-before-restore-';
-
-/** The problem of a member whose storage host has stopped answering. */
-export const STORAGE_SILENT = 'storage-silent';
-/** The problem of a member that could fence nobody, for lack of the storage host's agent or of space. */
-export const FENCE_UNAVAILABLE = 'fence-unavailable';
-/** The problem of a member whose image no successor could read. */
-export const IMAGE_DELETED = 'image-deleted';

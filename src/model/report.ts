@@ -86,9 +86,6 @@ export const memberProblem = object({
 });
 export type MemberProblem = TypeOf<typeof memberProblem>;
 
-/** The problem code that a server reports if its replicas can't connect to it. */
-export const REPLICAS_REFUSED = 'replicas-refused';
-
 /** What a base backup has shown about the pages of its source. */
 const pageCheck = object({
   member: text,

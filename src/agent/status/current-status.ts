@@ -5,7 +5,6 @@ import { sleep } from '../../system/lifecycle.ts';
 import { isAwaiting, isHeard, reportsHeard, type Hearing } from '../leading/heard.ts';
 import { leaderless } from '../../common/rpc/silence.ts';
 import { keptCredentials } from '../membership/departed.ts';
-import { DISK_READ_ONLY } from '../../model/disk.ts';
 import type { Findings } from './findings.ts';
 import { statusOf } from './status.ts';
 import { releaseOf } from '../leading/releases.ts';
@@ -87,7 +86,7 @@ export async function currentStatus(
       .flatMap((group) => Object.values(decider.seen(group)))
       .some(
         ({ report }) =>
-          report.host === host && report.problems.some(({ code }) => code === DISK_READ_ONLY),
+          report.host === host && report.problems.some(({ code }) => code === 'disk-read-only'),
       );
   const groups = withZones(status.groups, ({ name, routers: own, pgbouncers = [] }) => {
     const routers = own.length > 0 ? own : pgbouncers;

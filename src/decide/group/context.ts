@@ -9,8 +9,6 @@ import type { Goal, GroupRecord, MemberRecord, WalPosition } from '../../model/r
 import type { ArchiveReport, MemberProblem, MemberReport } from '../../model/report.ts';
 import type { EngineSpec, GroupSpec } from '../../model/spec.ts';
 import type { SiteView } from './site-view.ts';
-import { DISK_READ_ONLY } from '../../model/disk.ts';
-import { FENCE_UNAVAILABLE, STORAGE_SILENT } from '../../model/images.ts';
 
 /** A member's report and the time at which it arrived. */
 export interface Seen {
@@ -265,14 +263,14 @@ export function isElectable(context: Context, name: string): boolean {
     report.pid !== null &&
     report.ready &&
     report.inRecovery === true &&
-    problemOf(context, name, DISK_READ_ONLY) === undefined &&
+    problemOf(context, name, 'disk-read-only') === undefined &&
     storageTroubleOf(context, name) === undefined
   );
 }
 
 /** Why the member of a network volume could not fence a primary now. */
 export const storageTroubleOf = (context: Context, name: string): MemberProblem | undefined =>
-  problemOf(context, name, STORAGE_SILENT) ?? problemOf(context, name, FENCE_UNAVAILABLE);
+  problemOf(context, name, 'storage-silent') ?? problemOf(context, name, 'fence-unavailable');
 
 /**
  * Whether the member receives WAL from its upstream. The upstream has to confirm it, because a WAL

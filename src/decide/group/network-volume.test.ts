@@ -1,10 +1,9 @@
 import { describe, expect, it } from 'vitest';
-import { FENCE_UNAVAILABLE, STORAGE_SILENT } from '../../model/images.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { down, Scene } from './testing/build.ts';
 
 const silent: Partial<MemberReport> = {
-  problems: [{ code: STORAGE_SILENT, level: 'warning', message: '', hint: '', since: '' }],
+  problems: [{ code: 'storage-silent', level: 'warning', message: '', hint: '', since: '' }],
 };
 const hangs: Partial<MemberReport> = { ...silent, stall: { cause: 'disk', forMs: 15_000 } };
 const unattached: Partial<MemberReport> = {
@@ -55,7 +54,12 @@ it('a primary keeps its role while the volume is too full to export its image', 
 
 describe("while the storage host's agent is down", () => {
   function withoutFence(scene = apart()): Scene {
-    const problem = { code: FENCE_UNAVAILABLE, message: 'no agent', hint: '', since: '' } as const;
+    const problem = {
+      code: 'fence-unavailable',
+      message: 'no agent',
+      hint: '',
+      since: '',
+    } as const;
     for (const name of ['n1', 'n2', 'n3'])
       scene.report(name, { problems: [{ ...problem, level: 'warning' }] });
     return scene;

@@ -22,7 +22,6 @@ import { noNews, refuseUnknown } from './news.ts';
 import { acceptRestore } from './restore-request.ts';
 import { cannotHandOver, isFailoverDue } from './stall.ts';
 import type { GroupRecord, OperateRequest, Operation } from '../../model/record.ts';
-import { IMAGE_DELETED } from '../../model/images.ts';
 import type { MemberProblem, PageCheck } from '../../model/report.ts';
 import type { RestoreAction } from '../../model/restore.ts';
 import { traitsOf } from '../../model/storage.ts';
@@ -300,7 +299,7 @@ function promotionAcceptingLoss(
 }
 
 const deletedImageOf = (context: Context): MemberProblem | undefined =>
-  problemOf(context, context.record.primary ?? '', IMAGE_DELETED);
+  problemOf(context, context.record.primary ?? '', 'image-deleted');
 
 /** On a network volume, the primary would be stopped, and then nobody could take over from it. */
 function refuseWithoutStorage(context: Context, wanted: string | null): void {

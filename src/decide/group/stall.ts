@@ -20,8 +20,6 @@ import {
   type StallKind,
 } from '../../model/stall.ts';
 import { traitsOf } from '../../model/storage.ts';
-import { STORAGE_SILENT } from '../../model/images.ts';
-import { DISK_READ_ONLY } from '../../model/disk.ts';
 import { refusesLogins } from '../../model/writes.ts';
 
 /** This many failovers in a row wait for `stall_timeout`. Each further one waits twice as long. */
@@ -99,7 +97,7 @@ function withoutVotersMs(context: Context, primary: string): number | null {
 function refusalOf(context: Context, primary: string): Hang | null {
   const own = context.report(primary);
   if (own?.pid == null || own.goalTerm !== context.record.term) return null;
-  const isReadOnly = problemOf(context, primary, DISK_READ_ONLY) !== undefined;
+  const isReadOnly = problemOf(context, primary, 'disk-read-only') !== undefined;
   if (!isReadOnly && !refusesLogins(own.problems)) return null;
   const forMs = context.heldFor(`refusing:${context.record.term}:${own.pid}`, true);
   return { cause: isReadOnly ? 'read-only' : 'logins', forMs };
@@ -131,7 +129,7 @@ function successorOf(
   if (!losesNothing(context))
     return { why: 'without `commit: quorum`, a failover could lose commits' };
   // The storage host may be silent only to the primary. No member to which it is can be a candidate.
-  const mayBeCutOff = problemOf(context, primary, STORAGE_SILENT) !== undefined;
+  const mayBeCutOff = problemOf(context, primary, 'storage-silent') !== undefined;
   const isOfDisk = cause === 'disk' || cause === 'read-only';
   if (isOfDisk && traitsOf(spec).onVolume && !mayBeCutOff)
     return { why: 'the other members have the same disk' };
@@ -144,7 +142,7 @@ function successorOf(
       report?.ready === true &&
       report.disk?.full !== true &&
       report.incarnation === member.incarnation &&
-      problemOf(context, name, DISK_READ_ONLY) === undefined &&
+      problemOf(context, name, 'disk-read-only') === undefined &&
       (!isOfDisk || member.host !== context.member(primary).host) &&
       (cause !== 'voters' || isCutOff(context, name))
     );

@@ -7,7 +7,6 @@ import type {
   RepositoryStatus,
 } from '../../model/api.ts';
 import { degradedIf, reason, type Reason } from '../../model/health.ts';
-import { STORAGE_SILENT } from '../../model/images.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import type { SiteStatus } from '../../model/site.ts';
@@ -62,7 +61,7 @@ function judgePrimary(look: Look, record: GroupRecord, name: string): Reason[] {
   if (primary?.stoppedSince !== undefined) return [reason('primary-stopped', name)];
   const stall = stallOf(record, reportOf, Object.keys(record.members));
   const problem =
-    primary?.problems.find(({ code }) => code === STORAGE_SILENT) ??
+    primary?.problems.find(({ code }) => code === 'storage-silent') ??
     (stall && STALL_PROBLEMS[stallKindOf(stall)]);
   if (problem !== null)
     return [reason('primary-stalled', name, { problem: problem.code, detail: problem.message })];

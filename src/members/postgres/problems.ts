@@ -8,7 +8,7 @@ import { AUTO_CONF_FILE } from '../../engine/config.ts';
 import type { ControlData } from '../../engine/control.ts';
 import { refusalOf, waitsForOthers } from '../../engine/settings.ts';
 import type { EventDraft } from '../../system/event.ts';
-import { REPLICAS_REFUSED, type MemberProblem } from '../../model/report.ts';
+import type { MemberProblem } from '../../model/report.ts';
 import type { SessionSettings } from '../../engine/accounts.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import { LIMITS } from './configuration.ts';
@@ -50,7 +50,7 @@ export function findProblems(looked: Looked): Finding[] {
   if (looked.refusal !== null) found.push(refusedClients(looked.refusal));
   if (observation.sendersUsedUp)
     found.push({
-      code: REPLICAS_REFUSED,
+      code: 'replicas-refused',
       level: 'warning',
       message: "replicas can't connect: as many WAL senders run as max_wal_senders allows",
       hint: 'end those that nobody needs (`select * from pg_stat_replication`), or `pgorbit set max_wal_senders=N`',

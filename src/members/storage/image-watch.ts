@@ -2,12 +2,7 @@
  * Watches a member's attachment and its storage host. The member's loop may itself be waiting for the
  * image, so this has a timer of its own and opens no file in it.
  */
-import {
-  FENCE_UNAVAILABLE,
-  IMAGE_DELETED,
-  STORAGE_SILENT,
-  type ImageState,
-} from '../../model/images.ts';
+import type { ImageState } from '../../model/images.ts';
 import type { MemberProblem } from '../../model/report.ts';
 import type { Clock } from '../../system/clock.ts';
 import { toReport } from '../../system/errors.ts';
@@ -95,14 +90,14 @@ export class ImageWatch {
 }
 
 const silence = (host: string): Finding => ({
-  code: STORAGE_SILENT,
+  code: 'storage-silent',
   level: 'warning',
   message: `the storage host ${host} does not answer, so nothing can be written`,
   hint: `look at ${host} and the network; the member continues when it answers`,
 });
 
 const NO_ROOM: Finding = {
-  code: FENCE_UNAVAILABLE,
+  code: 'fence-unavailable',
   level: 'warning',
   message: 'it could not take over in a failover: the volume is full',
   hint: '`pgorbit volume grow`, or remove a replica',
@@ -111,7 +106,7 @@ const NO_ROOM: Finding = {
 function noFence(error: unknown): Finding {
   const { message, hint = "see the log of the storage host's agent" } = toReport(error);
   return {
-    code: FENCE_UNAVAILABLE,
+    code: 'fence-unavailable',
     level: 'warning',
     message: `it could not take over in a failover: ${message}`,
     hint,
@@ -119,7 +114,7 @@ function noFence(error: unknown): Finding {
 }
 
 const deleted = (host: string, { dir }: ImageState): Finding => ({
-  code: IMAGE_DELETED,
+  code: 'image-deleted',
   level: 'warning',
   message: `its image in ${dir} on ${host} has been deleted, and exists only while it stays attached`,
   hint: 'for a replica, `pgorbit reinit MEMBER`; for the primary, stop its clients, and when a replica has no lag run `pgorbit promote REPLICA --force --accept-loss`',
