@@ -1,7 +1,8 @@
-/** The configuration files of routers and coordinators. router/router.ts explains the fields. */
+/** The files of routers, coordinators and PgBouncers. */
 import { account } from '../model/accounts.ts';
 import {
   boolean,
+  fieldsOf,
   flag,
   list,
   map,
@@ -12,6 +13,7 @@ import {
   optional,
   text,
   texts,
+  type TypeOf,
 } from '../model/schema.ts';
 import { errorOrNull } from '../model/error.ts';
 import { lockedRole } from '../model/report.ts';
@@ -20,61 +22,119 @@ import { format, type Decoded } from './format.ts';
 import { remoteTls } from './parts.ts';
 import { VERSIONS } from './versions.ts';
 
-const config = {
+/** In PEM format. */
+const keyPair = object({ key: text, cert: text });
+
+const ways = object({
+  /** The key of routerAuthority(), if the servers accept its certificates. */
+  certificateKey: optional(text),
+  relay: optional(
+    object({
+      key: text,
+      /** The authorities of the routers' own certificates; null if they have no TLS. */
+      ca: nullable(text),
+      /** For each member, the router on its host. */
+      routers: map(object({ host: text, port: number })),
+    }),
+  ),
+});
+export type WaysConfig = TypeOf<typeof ways>;
+
+const config = object({
   group: text,
+  /** The account that may read the verifiers of passwords. */
   account,
+  /** The groups that store the rows. Only a coordinator has this field and the next two. */
   datanodes: optional(texts),
+  /** Whether the cluster has other coordinators, too. */
   isShared: optional(boolean),
   usesCitus: flag,
   endpoints: list(object({ endpoint: oneOf('write', 'read', 'split'), host: text, port: number })),
+  /** RouterSettings explains the fields from here to `consistency`, and `limits` and `idleMs`. */
   workers: number,
   connections: number,
   clients: number,
   waitMs: number,
   maxLagMs: number,
   consistency: oneOf('session', 'global', 'eventual'),
-  tls: nullable(object({ key: text, cert: text })),
+  /** Null if clients can't use TLS. */
+  tls: nullable(keyPair),
+  /** The files of the user's own certificate, and the contents that the agent has last accepted. */
   certificate: optional(certificateFiles),
-  ownTls: optional(object({ key: text, cert: text })),
+  ownTls: optional(keyPair),
   limits: optional(list(routerLimit)),
   idleMs: optional(number),
+  /** Only a PgBouncer has this field. */
   pgbouncer: optional(
     object({
       mode: oneOf('transaction', 'session'),
       settings: map(text),
+      /** Whether a rule may keep PgBouncer from the Unix socket of a primary on its host. */
       avoidsSocket: boolean,
+      /** Whether the servers have rules that ask for TLS, or for PgBouncer's certificate. */
       prefersTls: boolean,
-      clientCertificate: optional(object({ key: text, cert: text })),
+      clientCertificate: optional(keyPair),
+      /** The role that must not log in. */
       replicationUser: text,
     }),
   ),
+  /** Refuses clients without TLS. */
   requireTls: boolean,
+  /** The manifest's rules for pg_hba.conf. A PgBouncer gets them in its own syntax. */
   hba: texts,
   remoteTls: nullable(remoteTls),
+  /** The key for logins of sessions whose password has changed (router/login/tunnel.ts). */
   loginKey: optional(text),
-  ways: optional(
-    object({
-      certificateKey: optional(text),
-      relay: optional(
-        object({
-          key: text,
-          ca: nullable(text),
-          routers: map(object({ host: text, port: number })),
-        }),
-      ),
-    }),
-  ),
+  /** How a router gets past the servers' own check of `hba`. Absent if the manifest has no rules. */
+  ways: optional(ways),
+  /** Set if the ports also answer health checks. */
   monitoring: flag,
+  /** The version of pgorbit: a proxy of another version is replaced. */
   version: text,
-  feed: text,
-};
+});
+
+/**
+ * A configuration as it is stored, and as a supervisor sends it to its workers, which may be of
+ * another release. Workers need no tag, because each kind has a program of its own.
+ */
+export type StoredConfig = TypeOf<typeof config>;
+
+type CoordinatorFields = 'datanodes' | 'isShared' | 'usesCitus';
+type Shared = Omit<StoredConfig, CoordinatorFields | 'pgbouncer'>;
+export type RouterConfig = Shared & { kind: 'router' };
+export type CoordinatorConfig = Shared &
+  Pick<StoredConfig, CoordinatorFields> & { kind: 'coordinator'; datanodes: string[] };
+export type PgBouncerConfig = Shared &
+  Required<Pick<StoredConfig, 'pgbouncer'>> & { kind: 'pgbouncer' };
+export type ProxyConfig = RouterConfig | CoordinatorConfig | PgBouncerConfig;
+
+/** Keeps all other fields in their order, as encodeConfig() does. */
+export function decodeConfig<Stored extends StoredConfig>(stored: Stored): Stored & ProxyConfig {
+  const { datanodes, pgbouncer } = stored;
+  if (pgbouncer !== undefined) return { ...stored, kind: 'pgbouncer', pgbouncer };
+  if (datanodes !== undefined) return { ...stored, kind: 'coordinator', datanodes };
+  return { ...stored, kind: 'router' };
+}
+
+export function encodeConfig(proxy: ProxyConfig): StoredConfig {
+  const { kind: _, ...stored } = proxy;
+  return stored;
+}
 
 /** supervisor.json. Its version is that of the calls between the supervisor and its workers. */
 export const SUPERVISOR_FILE = format({
   version: VERSIONS.supervisor,
   versionField: 'supervisor',
-  schema: object({ ...config, worker: texts, supervisor: number }),
+  schema: object({
+    ...fieldsOf(config),
+    /** The agent's topology feed, as the workers reach it. */
+    feed: text,
+    /** The command that starts a worker. */
+    worker: texts,
+    supervisor: number,
+  }),
 });
+export type SupervisorFile = Decoded<typeof SUPERVISOR_FILE>;
 
 /** state.json of a PgBouncer. `error` says why it serves no clients. */
 export const PGBOUNCER_STATE = format({

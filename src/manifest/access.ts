@@ -1,11 +1,12 @@
 /** Where the rules of `pg_hba` do not hold, and where they hinder the routers. Pure. */
 import { isIP } from 'node:net';
+import { plannedProxies } from '../contract/proxies.ts';
+import { hostsOf } from './routers.ts';
 import { coversAddress, parseRule, type Rule } from '../engine/hba-rule.ts';
 import { groupsBehind, hasProxy, takeCertificate } from '../engine/routed-rules.ts';
 import { serverTls } from '../engine/server-tls.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../model/spec.ts';
 import { isLocal } from '../wire/remote-tls.ts';
-import { coordinatorsOf, routerHosts } from './routers.ts';
 
 const withRoutedRules = ({ groups }: ClusterSpec): GroupSpec[] =>
   Object.values(groups).filter((group) => hasProxy(group) && group.hba !== undefined);
@@ -25,10 +26,11 @@ export function relaysOf(
   spec: ClusterSpec,
   group: GroupSpec,
 ): { member: MemberSpec; relay: { host: string; port: number | null } | undefined }[] {
-  const routers = [
-    ...coordinatorsOf(group),
-    ...routerHosts(spec, group).map(({ name }) => ({ host: name, port: group.router!.ports.rw })),
-  ];
+  const routers = plannedProxies(group)
+    .filter(({ kind }) => kind !== 'pgbouncer')
+    .flatMap((one) =>
+      hostsOf(spec.hosts, one).map(({ name }) => ({ host: name, port: one.ports.rw })),
+    );
   return groupsBehind(spec, group).flatMap((node) =>
     Object.values(node.members)
       .filter(({ role }) => role !== 'logger')

@@ -1,4 +1,5 @@
 /** Checks the limits and certificates of a group's routers, and what its PgBouncer is to do. */
+import { PROXY_KEYS } from '../contract/proxies.ts';
 import { checkHbaRule } from '../engine/access-rules.ts';
 import { pgBouncerRules } from '../engine/pgbouncer-rules.ts';
 import { serverTls } from '../engine/server-tls.ts';
@@ -19,7 +20,7 @@ export function* checkLimits({ group, at }: GroupInput): Problems {
 }
 
 export function* checkCertificates({ raw, group, at }: GroupInput): Problems {
-  for (const key of ['router', 'pgbouncer']) {
+  for (const key of PROXY_KEYS) {
     const files = ['ssl_cert_file', 'ssl_key_file'];
     const [given, other] = files.filter((one) => valueAt(raw, [...at, key, one]) !== undefined);
     if (given === undefined) continue;

@@ -2,7 +2,8 @@
  * Checks that the parts of a manifest are consistent with each other. Each check skips the parts in
  * which the schema check (structure.ts) has already found an error.
  */
-import { coordinatorsOf, pgBouncerHosts, ROUTER_ENDPOINTS, routerHosts } from './routers.ts';
+import { PROXY_KEYS, ROUTER_ENDPOINTS } from '../contract/proxies.ts';
+import { coordinatorsOf, proxyHosts } from './routers.ts';
 import { checkHbaRule, checkIdentMapping } from '../engine/access-rules.ts';
 import { checkArchives } from './check-archive.ts';
 import { checkBackup } from './check-backup.ts';
@@ -161,7 +162,7 @@ const noSuchHost = (name: string, hosts: string[], path: string[]): Problem =>
 
 function* checkRouters({ spec, group, at, isValid }: GroupInput): Problems {
   const hosts = Object.keys(spec.hosts);
-  for (const key of ['router', 'pgbouncer'] as const)
+  for (const key of PROXY_KEYS)
     for (const [i, name] of (group[key]?.hosts ?? []).entries()) {
       const path = [...at, key, 'hosts', String(i)];
       if (!hosts.includes(name) && isValid(...path)) yield noSuchHost(name, hosts, path);
@@ -244,13 +245,13 @@ function* checkPorts({ spec, isValid }: CheckInput): Problems {
   for (const { path, member } of membersOf(spec))
     yield* claim([...path, 'port'], `member \`${member.name}\``, member.host, member.port);
   for (const group of Object.values(spec.groups))
-    for (const { name } of routerHosts(spec, group)) {
+    for (const { name } of proxyHosts(spec, group, 'router')) {
       const who = `the router of group \`${group.name}\` on host \`${name}\``;
       for (const [endpoint, port] of Object.entries(group.router!.ports))
         yield* claim(['groups', group.name, 'router', endpoint], who, name, port);
     }
   for (const group of Object.values(spec.groups))
-    for (const { name } of pgBouncerHosts(spec, group)) {
+    for (const { name } of proxyHosts(spec, group, 'pgbouncer')) {
       const who = `the PgBouncer of group \`${group.name}\` on host \`${name}\``;
       yield* claim(['groups', group.name, 'pgbouncer', 'port'], who, name, group.pgbouncer!.port);
     }

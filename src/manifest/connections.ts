@@ -1,7 +1,7 @@
 /** Fits the connections of a group's routers and PgBouncers into its max_connections. Pure. */
+import { proxyHosts } from './routers.ts';
 import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
 import { ROUTER } from './defaults.ts';
-import { pgBouncerHosts, routerHosts } from './routers.ts';
 
 /** The connections that are left to agents, commands and direct clients. */
 const FOR_OTHERS = 10;
@@ -19,21 +19,16 @@ export function connectionsForClients(spec: ClusterSpec, group: GroupSpec): numb
   const reserved =
     Number(settings['superuser_reserved_connections'] ?? 3) +
     Number(settings['reserved_connections'] ?? 0);
-  const workers = routerHosts(spec, group).length * (router?.workers ?? 1);
-  return (
-    allOf(group) -
-    reserved -
-    FOR_AGENT -
-    workers -
-    FOR_PGBOUNCER * pgBouncerHosts(spec, group).length
-  );
+  const workers = proxyHosts(spec, group, 'router').length * (router?.workers ?? 1);
+  const checks = FOR_PGBOUNCER * proxyHosts(spec, group, 'pgbouncer').length;
+  return allOf(group) - reserved - FOR_AGENT - workers - checks;
 }
 
 /** @param taken the connections that go to others than these `pools` */
 function fittingLimit(
   spec: ClusterSpec,
   group: GroupSpec,
-  pools = routerHosts(spec, group).length + pgBouncerHosts(spec, group).length,
+  pools = proxyHosts(spec, group, 'router').length + proxyHosts(spec, group, 'pgbouncer').length,
   taken = 0,
 ): number {
   const room = connectionsForClients(spec, group);
@@ -43,8 +38,8 @@ function fittingLimit(
 
 /** The most connections of one PgBouncer. They can change while its clients are connected. */
 export function pgBouncerConnections(spec: ClusterSpec, group: GroupSpec): number {
-  const ofRouters = routerHosts(spec, group).length * (group.router?.connections ?? 0);
-  const rest = fittingLimit(spec, group, pgBouncerHosts(spec, group).length, ofRouters);
+  const ofRouters = proxyHosts(spec, group, 'router').length * (group.router?.connections ?? 0);
+  const rest = fittingLimit(spec, group, proxyHosts(spec, group, 'pgbouncer').length, ofRouters);
   const share = Math.max(rest, fittingLimit(spec, group));
   return group.pgbouncer?.connections ?? Math.min(ROUTER.connections, share);
 }
@@ -81,8 +76,8 @@ export function fitConnections(before: ClusterSpec | null, wanted: ClusterSpec):
 export const connectionWarnings = (spec: ClusterSpec): string[] =>
   Object.values(spec.groups).flatMap((group) => {
     const wanted =
-      routerHosts(spec, group).length * (group.router?.connections ?? 0) +
-      pgBouncerHosts(spec, group).length * pgBouncerConnections(spec, group);
+      proxyHosts(spec, group, 'router').length * (group.router?.connections ?? 0) +
+      proxyHosts(spec, group, 'pgbouncer').length * pgBouncerConnections(spec, group);
     const who = [group.router ? 'routers' : [], group.pgbouncer ? 'PgBouncers' : []].flat();
     const keys = [
       group.router ? '`router`' : [],

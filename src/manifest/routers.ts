@@ -1,50 +1,23 @@
-/** Determines on which hosts a group's routers (the proxies for its clients) run. Pure. */
-import type {
-  ClusterSpec,
-  GroupSpec,
-  HostSpec,
-  RouterEndpoint,
-  RouterSettings,
-  CoordinatorSpec,
-} from '../model/spec.ts';
+/** Determines on which hosts the proxies of a group run. Pure. */
+import { plannedProxies, PROXY_KEYS, type Proxy } from '../contract/proxies.ts';
+import type { ClusterSpec, CoordinatorSpec, GroupSpec, HostSpec } from '../model/spec.ts';
 
-export const ROUTER_ENDPOINTS: readonly RouterEndpoint[] = ['rw', 'ro', 'split'];
-
-/**
- * Returns the hosts that run a router of the group. Of several hosts with the same address, as in
- * tests, only the first runs one. The gtm of a sharded cluster has coordinators instead.
- */
-export function routerHosts(spec: ClusterSpec, { router, sharding }: GroupSpec): HostSpec[] {
-  return !router || sharding !== undefined ? [] : hostsOf(spec.hosts, router);
-}
-
-export const pgBouncerHosts = (spec: ClusterSpec, { pgbouncer }: GroupSpec): HostSpec[] =>
-  pgbouncer === undefined ? [] : hostsOf(spec.hosts, pgbouncer);
-
-/** The name of a PgBouncer among the routers, and of its endpoint. */
-export const PGBOUNCER = 'pgbouncer';
-
-/** The hosts that the settings of a router select. */
-export function hostsOf(
-  all: ClusterSpec['hosts'],
-  router: Pick<RouterSettings, 'hosts'>,
-): HostSpec[] {
+/** The hosts that run a proxy. Of several hosts with the same address, only the first runs it. */
+export function hostsOf(all: ClusterSpec['hosts'], proxy: Pick<Proxy, 'hosts'>): HostSpec[] {
   const hosts =
-    router.hosts === null ? Object.values(all) : router.hosts.flatMap((name) => all[name] ?? []);
+    proxy.hosts === null ? Object.values(all) : proxy.hosts.flatMap((name) => all[name] ?? []);
   return hosts.filter(
     ({ address }, i) => hosts.findIndex((other) => other.address === address) === i,
   );
 }
 
+/** The hosts of the group's proxies of one kind. */
+export const proxyHosts = (spec: ClusterSpec, group: GroupSpec, kind: Proxy['kind']): HostSpec[] =>
+  plannedProxies(group).flatMap((proxy) => (proxy.kind === kind ? hostsOf(spec.hosts, proxy) : []));
+
 export const coordinatorsOf = (group: GroupSpec | undefined): CoordinatorSpec[] =>
   Object.values(group?.sharding?.coordinators ?? {});
 
-/**
- * The name under which an agent runs a coordinator or a PgBouncer, and reports on it. Other routers have the name
- * of their group, which never contains a dot.
- */
-export const coordinatorId = (group: string, name: string): string => `${group}.${name}`;
-
 /** How long a switchover waits for the clients of the group's routers and PgBouncers. */
-export const drainMsOf = ({ router, pgbouncer }: GroupSpec): number =>
-  Math.max(router?.drainMs ?? 0, pgbouncer?.drainMs ?? 0);
+export const drainMsOf = (group: GroupSpec): number =>
+  Math.max(...PROXY_KEYS.map((key) => group[key]?.drainMs ?? 0));

@@ -1,19 +1,19 @@
 /** The calls between a router's supervisor and one of its workers, over Node's IPC channel. */
 import type { ChildProcess } from 'node:child_process';
 import type { Socket } from 'node:net';
+import type { StoredConfig } from '../contract/router.ts';
 import { PgorbitError, toReport, type ErrorReport } from '../system/errors.ts';
 import type { OwnProcess } from '../wire/cancel.ts';
 import type { Table } from './admin-tables.ts';
 import type { Endpoint } from './session/backends.ts';
 import type { FormerWorkerCalls } from './compat.ts';
-import type { RouterConfig } from './router.ts';
 import type { PortHandle } from './port.ts';
 
 /** The environment variable with the process from which a new supervisor takes its ports, as JSON. */
 export const PREDECESSOR = 'PGORBIT_PREDECESSOR';
 
 export interface WorkerStart {
-  config: RouterConfig;
+  config: StoredConfig;
   /** The agent's topology feed, as the worker reaches it. */
   feed: string;
   /** This worker's share of `config.connections`. */
@@ -30,7 +30,7 @@ export type WorkerCalls = FormerWorkerCalls & {
   giveBack(nothing: null): void;
   accept(endpoint: Endpoint, socket: Socket): void;
   /** Gives a worker the settings that can change while clients are connected. */
-  configure(config: RouterConfig): void;
+  configure(config: StoredConfig): void;
   /** @param key in base64 */
   cancel(key: string): Promise<void>;
   cancelOwn(own: OwnProcess): Promise<boolean>;

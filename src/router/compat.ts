@@ -2,12 +2,12 @@
  * What a router does for the processes of earlier releases. An upgrade replaces the workers but not
  * their supervisor, and old workers serve their clients until these have finished.
  */
+import type { StoredConfig } from '../contract/router.ts';
 import { stopCompanion } from '../system/companion.ts';
 import { sleep } from '../system/lifecycle.ts';
 import { isAlive, type ProcessId } from '../system/proc.ts';
 import { PREDECESSOR } from './channel.ts';
 import type { Counter } from './login/client-limits.ts';
-import type { RouterConfig } from './router.ts';
 import type { Supervisor } from './supervisor.ts';
 
 /**
@@ -16,7 +16,7 @@ import type { Supervisor } from './supervisor.ts';
  */
 export async function replacePredecessor(
   supervisor: Supervisor,
-  read: () => RouterConfig,
+  read: () => StoredConfig,
 ): Promise<void> {
   const predecessor = process.env[PREDECESSOR];
   if (predecessor === undefined) return;
@@ -29,7 +29,7 @@ export async function replacePredecessor(
 }
 
 /** Needed for supervisors of 0.1.0, which call this instead of configure(). */
-export type FormerWorkerCalls = { useTls(tls: RouterConfig['tls']): void };
+export type FormerWorkerCalls = { useTls(tls: StoredConfig['tls']): void };
 
 /** Needed for workers of 0.1.0, which answer a source that they don't know with other rows. */
 export const hasDatabase = (row: object): boolean => 'database' in row;

@@ -2,8 +2,5 @@
 export { ADMIN_DATABASE, AGENT_APPLICATION, CHECK_APPLICATION } from './admin.ts';
 export { PREDECESSOR } from './channel.ts';
 export { CUT_OFF_MS, FAILOVER_MS } from './login/outage.ts';
-export type { WaysConfig } from './login/ways.ts';
-export type { SupervisorFile } from './main.ts';
 export { readyLine } from './ready.ts';
 export { isUnreachable } from './servers/refusals.ts';
-export type { RouterConfig } from './router.ts';

@@ -13,22 +13,17 @@ import { replacePredecessor } from './compat.ts';
 import { readyLine } from './ready.ts';
 import { Supervisor, type SupervisorConfig } from './supervisor.ts';
 import { decodeText } from '../contract/format.ts';
-import { SUPERVISOR_FILE } from '../contract/router.ts';
+import { decodeConfig, SUPERVISOR_FILE } from '../contract/router.ts';
 import { ownFolder } from '../system/paths/walk.ts';
 import { writeFully } from '../system/log-output.ts';
 import { inheritReserve, withReserve } from '../system/reserve.ts';
 
-export interface SupervisorFile extends SupervisorConfig {
-  /** The VERSIONS.supervisor that the workers need. */
-  supervisor: number;
-}
-
 async function run(file: string | undefined): Promise<void> {
   if (file === undefined)
     throw new PgorbitError('usage', 'the router needs the path of its configuration');
-  const read = (): SupervisorFile => {
+  const read = (): SupervisorConfig => {
     try {
-      return decodeText(SUPERVISOR_FILE, readFileSync(file), file);
+      return decodeConfig(decodeText(SUPERVISOR_FILE, readFileSync(file), file));
     } catch (error) {
       // The agent then starts a supervisor that can work with the new workers.
       if (hasCode(error, 'newer-release')) endWith(error);

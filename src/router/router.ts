@@ -1,18 +1,17 @@
 /** Assembles the worker process of a router or a coordinator: a listener for each endpoint. */
 import type { Socket } from 'node:net';
+import type { StoredConfig } from '../contract/router.ts';
 import { Lifecycle } from '../system/lifecycle.ts';
 import { residentBytes } from '../system/resident-memory.ts';
 import { PEER_CHECK_MS } from '../system/tcp.ts';
-import type { Account, CertificateFiles, PgBouncerSettings, RouterLimit } from '../model/spec.ts';
 import { TopologyFollower } from '../topology/follow.ts';
 import { READABLE_STATES, type GroupTopology, type MemberTopology } from '../topology/topology.ts';
 import { CancelKeys } from '../wire/cancel.ts';
 import { ClientConnection } from '../wire/client.ts';
-import type { RemoteTls } from '../wire/remote-tls.ts';
 import { AccessRules } from './login/access.ts';
 import type { Administered } from './admin.ts';
 import { tablesOf, type Table } from './admin-tables.ts';
-import type { Consistency, Endpoint } from './session/backends.ts';
+import type { Endpoint } from './session/backends.ts';
 import type { Channel, SupervisorCalls, WorkerStart } from './channel.ts';
 import { Listener, type Sessions } from './listener.ts';
 import { ClientLimits } from './login/client-limits.ts';
@@ -22,61 +21,7 @@ import { Seats } from './login/seats.ts';
 import { Tunnels } from './login/tunnel.ts';
 import { LOOK_MS, Outage } from './login/outage.ts';
 import { ownOptions } from '../wire/own-settings.ts';
-import { Ways, type WaysConfig } from './login/ways.ts';
-
-export interface RouterConfig {
-  group: string;
-  /** The account that may read the verifiers of passwords. */
-  account: Account;
-  /** The groups that store the rows, if the router is a coordinator (src/sharding). */
-  datanodes?: string[];
-  /** Whether the cluster has other coordinators, too. */
-  isShared?: boolean;
-  usesCitus?: true;
-  endpoints: { endpoint: Endpoint; host: string; port: number }[];
-  /** The number of processes that serve clients. */
-  workers: number;
-  /** The maximum number of server connections to one member. */
-  connections: number;
-  /** The maximum number of clients of each endpoint. */
-  clients: number;
-  /** How long a request waits for a server. */
-  waitMs: number;
-  /** A replica that lags by more than this gets no reads. */
-  maxLagMs: number;
-  consistency: Consistency;
-  /** The key and certificate in PEM format; null if clients can't use TLS. */
-  tls: { key: string; cert: string } | null;
-  /** The files of the user's own certificate, and what the agent has last accepted of them. */
-  certificate?: CertificateFiles;
-  ownTls?: { key: string; cert: string };
-  /** As in RouterSettings. */
-  limits?: RouterLimit[];
-  idleMs?: number;
-  /** Set if PgBouncer serves the clients (members/pgbouncer). `hba` is then in its syntax. */
-  pgbouncer?: Pick<PgBouncerSettings, 'mode' | 'settings'> & {
-    /** Whether a rule may keep it from the Unix socket of a primary on its host. */
-    avoidsSocket: boolean;
-    /** Whether the servers have rules that ask for TLS, or for its certificate. */
-    prefersTls: boolean;
-    clientCertificate?: { key: string; cert: string };
-    /** The role that must not log in. */
-    replicationUser: string;
-  };
-  /** Refuses clients without TLS. */
-  requireTls: boolean;
-  /** The manifest's rules for pg_hba.conf. */
-  hba: string[];
-  remoteTls: RemoteTls | null;
-  /** The key with which it logs in for sessions whose password has changed (tunnel.ts). */
-  loginKey?: string;
-  /** How it gets past the servers' own check of `hba`. Absent if the manifest has no rules. */
-  ways?: WaysConfig;
-  /** Set if its ports also answer health checks. */
-  monitoring?: true;
-  /** The version of pgorbit: a router of another version is replaced. */
-  version: string;
-}
+import { Ways } from './login/ways.ts';
 
 /** What differs between the workers of routers and of coordinators. */
 export interface Service {
@@ -88,7 +33,7 @@ export interface Service {
   /** Is called with the groups of each new topology. */
   follow(groups: readonly GroupTopology[]): void;
   /** Takes the settings that can change while clients are connected. */
-  configure?(config: RouterConfig): void;
+  configure?(config: StoredConfig): void;
   /** Closes all connections, after the sessions have been ended. */
   close(): Promise<void>;
 }
@@ -115,7 +60,7 @@ export class Router {
   readonly #listeners = new Map<Endpoint, Listener>();
   readonly #life: Lifecycle;
   #answersChecks: boolean;
-  #config: RouterConfig;
+  #config: StoredConfig;
 
   constructor(
     start: WorkerStart,
@@ -192,7 +137,7 @@ export class Router {
     this.#listeners.get(endpoint)!.accept(socket);
   }
 
-  useTls(tls: RouterConfig['tls']): void {
+  useTls(tls: StoredConfig['tls']): void {
     const { ownTls } = this.#config;
     this.#logins.useTls({
       tls: ownTls ?? tls ?? undefined,
@@ -207,7 +152,7 @@ export class Router {
     this.servers.useLimits(limits, workers);
   }
 
-  configure(config: RouterConfig): void {
+  configure(config: StoredConfig): void {
     this.#config = config;
     this.#applyChangeable();
     this.#ways.config = config.ways;
@@ -268,7 +213,7 @@ export class Router {
 }
 
 /** The commands of the database `pgorbit` act on all workers. */
-function administeredBy(supervisor: Channel<SupervisorCalls>, config: RouterConfig): Administered {
+function administeredBy(supervisor: Channel<SupervisorCalls>, config: StoredConfig): Administered {
   const { workers, connections, clients, consistency, waitMs, maxLagMs, version } = config;
   const settings = { workers, connections, clients, consistency, waitMs, maxLagMs };
   return {
@@ -284,7 +229,7 @@ function administeredBy(supervisor: Channel<SupervisorCalls>, config: RouterConf
   };
 }
 
-function loginsOf(config: RouterConfig, servers: Servers, ways: Ways): Logins {
+function loginsOf(config: StoredConfig, servers: Servers, ways: Ways): Logins {
   const { hba, requireTls, remoteTls, loginKey, endpoints } = config;
   return new Logins({
     servers,
@@ -301,7 +246,7 @@ function loginsOf(config: RouterConfig, servers: Servers, ways: Ways): Logins {
 
 /** Opens connections for the router's own queries. */
 export const openProbe =
-  ({ account, remoteTls }: Pick<RouterConfig, 'account' | 'remoteTls'>): ServersOptions['probe'] =>
+  ({ account, remoteTls }: Pick<StoredConfig, 'account' | 'remoteTls'>): ServersOptions['probe'] =>
   ({ host, port, lateLogins }, signal, database = 'postgres') =>
     ClientConnection.connect(
       {

@@ -13,17 +13,12 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import type { Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
+import { encodeConfig, type ProxyConfig, type SupervisorFile } from '../contract/router.ts';
 import { Bell, Lifecycle, sleep } from '../system/lifecycle.ts';
 import { Channel, type SupervisorCalls, type WorkerCalls } from './channel.ts';
-import type { RouterConfig } from './router.ts';
 import { addressOf, Port } from './port.ts';
 
-export interface SupervisorConfig extends RouterConfig {
-  /** The agent's topology feed, as the workers reach it. */
-  feed: string;
-  /** The command that starts a worker. */
-  worker: string[];
-}
+export type SupervisorConfig = SupervisorFile & ProxyConfig;
 
 interface Worker {
   child: ChildProcess;
@@ -47,16 +42,14 @@ const RETRY_MS = 1_000;
 const WAIT_MS = 30_000;
 const POLL_MS = 10;
 
-const isCoordinator = ({ datanodes }: RouterConfig): boolean => datanodes !== undefined;
-
 /** Divides the server connections among the workers, omitting workers that would get none. */
-function sharesOf({ connections, workers }: RouterConfig): number[] {
+function sharesOf({ connections, workers }: ProxyConfig): number[] {
   const length = Math.min(workers, connections);
   return Array.from({ length }, (_, i) => Math.floor((connections + i) / length));
 }
 
 /** A configuration without the values that can change while the workers run. */
-const fixed = (config: RouterConfig): object => ({
+const fixed = (config: ProxyConfig): object => ({
   ...config,
   tls: null,
   ownTls: null,
@@ -66,7 +59,7 @@ const fixed = (config: RouterConfig): object => ({
   ways: null,
   isShared: null,
   monitoring: null,
-  datanodes: isCoordinator(config),
+  datanodes: null,
 });
 
 export class Supervisor {
@@ -117,7 +110,7 @@ export class Supervisor {
         isDeepStrictEqual(fixed(this.#config), fixed(config))
       ) {
         this.#config = config;
-        await this.#askAll(({ channel }) => channel.call('configure', config));
+        await this.#askAll(({ channel }) => channel.call('configure', encodeConfig(config)));
         return;
       }
       let leaving: Worker[] = [];
@@ -132,7 +125,7 @@ export class Supervisor {
         await Promise.all(serving.map(recallPorts));
         this.#serving = serving;
         await this.listenOn(config.endpoints);
-        if (isCoordinator(config))
+        if (config.kind === 'coordinator')
           await Promise.all(this.#serving.splice(0).map((one) => end(one, COORDINATOR_DRAIN_MS)));
         [this.#config, this.#serving, leaving] = [config, leaving, this.#serving];
       } catch (error) {
@@ -162,7 +155,7 @@ export class Supervisor {
   }
 
   /** Opens these ports, and closes all others. */
-  async listenOn(wanted: RouterConfig['endpoints']): Promise<void> {
+  async listenOn(wanted: ProxyConfig['endpoints']): Promise<void> {
     const isUnwanted = (address: string): boolean =>
       !wanted.some((one) => addressOf(one) === address);
     for (const at of wanted) {
@@ -255,7 +248,7 @@ export class Supervisor {
         endLoans(worker);
       });
     try {
-      const start = { config, feed, connections, paused: this.#paused };
+      const start = { config: encodeConfig(config), feed, connections, paused: this.#paused };
       worker.borrows = (await channel.call('start', start))?.borrows === true;
     } catch (error) {
       child.kill('SIGKILL');

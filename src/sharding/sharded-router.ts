@@ -1,12 +1,7 @@
 /** Gives a coordinator the servers of the gtm and of all datanodes, as the agents report them. */
+import type { StoredConfig } from '../contract/router.ts';
 import type { WorkerStart } from '../router/channel.ts';
-import {
-  openProbe,
-  serversOf,
-  UNUSED_MS,
-  type RouterConfig,
-  type Service,
-} from '../router/router.ts';
+import { openProbe, serversOf, UNUSED_MS, type Service } from '../router/router.ts';
 import { Servers } from '../router/servers/servers.ts';
 import type { Lifecycle } from '../system/lifecycle.ts';
 import { memberRequest, requestOperation } from '../topology/member-operation.ts';
@@ -67,7 +62,7 @@ export class ShardedRouter implements Service {
     }
   }
 
-  configure(config: RouterConfig): void {
+  configure(config: StoredConfig): void {
     // The barrier stays shared until a restart, because a removed coordinator may still be running.
     if (config.isShared === true) this.#coordinator.share();
     this.#useNodes(config);
@@ -84,7 +79,7 @@ export class ShardedRouter implements Service {
   }
 
   /** Datanodes are added and removed while clients are connected. */
-  #useNodes(config: RouterConfig): void {
+  #useNodes(config: StoredConfig): void {
     const { waitMs, maxLagMs, datanodes = [] } = config;
     // The coordinator limits the connections to the gtm, and so those to the datanodes, too.
     const options = { connections: Infinity, waitMs, maxLagMs, unusedMs: UNUSED_MS };

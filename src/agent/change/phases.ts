@@ -2,12 +2,11 @@
  * The phases of a change. Each looks at the cluster as it is now and does what is missing, so a new
  * leading agent simply repeats the phase that is stored.
  */
+import { proxiesOf } from '../../contract/proxies.ts';
 import { isBroken, missing, pendingLogins, unreadBackups } from '../../decide/cluster/health.ts';
 import { gtmsOf } from '../../decide/cluster/shards.ts';
 import { groupTls, remoteTlsOf } from '../../engine/server-tls.ts';
 import { isAway } from '../../engine/sql.ts';
-import { proxiesOf } from '../../decide/cluster/routers.ts';
-import { coordinatorId } from '../../manifest/routers.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { ChangeDocument, ChangePhase, ChangeTask, RunningChange } from '../../model/change.ts';
 import type { OperateRequest, OperationResult } from '../../model/record.ts';
@@ -224,13 +223,12 @@ async function operate({ agent, document, progress }: Attempt): Promise<ChangeDo
  * open when they learn that the change is done.
  */
 function lateRouters({ decider, view }: ChangeNeeds, { groups }: StatusDocument): string[] {
-  return groups.flatMap((group) =>
-    proxiesOf(group).flatMap(({ name, host }) => {
-      const id = name === undefined ? group.name : coordinatorId(group.name, name);
-      const isLate = (decider.router(id, host)?.revision ?? Infinity) < view.cluster!.revision;
-      return isLate ? `${name ?? 'the router'} on ${host} is taking over its settings` : [];
-    }),
-  );
+  return groups
+    .flatMap(proxiesOf)
+    .filter(
+      ({ id, host }) => (decider.router(id, host)?.revision ?? Infinity) < view.cluster!.revision,
+    )
+    .map(({ shortName, host }) => `${shortName} on ${host} is taking over its settings`);
 }
 
 async function verify(attempt: Attempt): Promise<ChangeDocument | Waiting> {

@@ -1,5 +1,6 @@
 /** Finds the certificates of this host that are near their end. */
 import { isAbsolute } from 'node:path';
+import { plannedProxies } from '../../contract/proxies.ts';
 import { certificatesIn } from '../../common/identity/ca.ts';
 import { expiryOf } from '../../common/identity/validity.ts';
 import { reason, type Reason } from '../../model/health.ts';
@@ -21,14 +22,12 @@ export async function expiringCertificates(
   now: number,
 ): Promise<Reason[]> {
   const { host } = config;
-  const files = Object.values(view.cluster?.document.spec.groups ?? {}).flatMap(
-    ({ members, router, pgbouncer, settings: { ssl_cert_file: file = '' } }) => [
-      ...(isAbsolute(file) && Object.values(members).some((one) => one.host === host)
-        ? [file]
-        : []),
-      ...[router, pgbouncer].flatMap((one) => one?.certificate?.cert ?? []),
-    ],
-  );
+  const files = Object.values(view.cluster?.document.spec.groups ?? {}).flatMap((group) => {
+    const { ssl_cert_file: file = '' } = group.settings;
+    const isHere = Object.values(group.members).some((one) => one.host === host);
+    const own = plannedProxies(group).flatMap(({ settings }) => settings?.certificate?.cert ?? []);
+    return isAbsolute(file) && isHere ? [file, ...own] : own;
+  });
   const { cert, ca } = credentials.identity;
   const all: [name: string, pem: string | undefined][] = [
     ["the agent's certificate", cert],

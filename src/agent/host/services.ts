@@ -3,19 +3,20 @@
  * archiver. Except for scheduled backups, they keep running when the agent exits.
  */
 import { join } from 'node:path';
+import { parseProxyId, plannedProxies } from '../../contract/proxies.ts';
+import type { ProxyConfig } from '../../contract/router.ts';
 import { readdir } from '../../system/paths/fs.ts';
 import { isSwitching } from '../../decide/group/restore-goals.ts';
 import { homeS3Config } from '../../backup/open-store.ts';
 import { archiverFile, s3Environment } from '../../members/archiver/archiving.ts';
 import { ArchiverRunner, archivesDir } from '../../members/archiver/runner.ts';
-import { routerConfig } from '../../members/router/configuration.ts';
+import { proxyConfig } from '../../members/router/configuration.ts';
 import { RouterRunner, routersDir } from '../../members/router/runner.ts';
 import { tenureOf } from '../../members/router/tenure.ts';
 import type { ClusterDocument } from '../../model/api.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import type { ArchiveReport, RouterReport } from '../../model/report.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
-import type { RouterConfig } from '../../router/index.ts';
 import { ifMissing } from '../../system/errors.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
@@ -31,7 +32,6 @@ import {
 } from './backups.ts';
 import type { ClusterView } from '../documents.ts';
 import { HostBranches, type BranchNeeds } from './branches.ts';
-import { coordinatorId, coordinatorsOf, PGBOUNCER } from '../../manifest/routers.ts';
 import type { ArchiverFile } from '../../contract/backups.ts';
 import { addressBook } from '../../system/addresses.ts';
 import type { Needs } from '../needs.ts';
@@ -252,22 +252,21 @@ export const servicesOf = (
       }),
   }),
   /** Also coordinators and PgBouncers. */
-  routers: new HostServices<RouterConfig, RouterRunner>({
+  routers: new HostServices<ProxyConfig, RouterRunner>({
     view,
     log,
     dir: routersDir(home, cluster, host),
     more: ({ spec }) =>
       Object.values(spec.groups).flatMap((group) =>
-        [...coordinatorsOf(group), ...(group.pgbouncer ? [{ name: PGBOUNCER }] : [])].map(
-          ({ name }) => coordinatorId(group.name, name),
-        ),
+        // A router has the id of its group, and starts only when that group has a record.
+        plannedProxies(group).flatMap(({ id }) => (id === group.name ? [] : id)),
       ),
-    orders: (group, { cluster: { spec, stopped }, secrets }) =>
-      routerConfig({
+    orders: (id, { cluster: { spec, stopped }, secrets }) =>
+      proxyConfig({
         spec,
         stopped,
-        isStandbySite: view.groups.get(group.split('.')[0]!)?.record.standbySite === true,
-        group,
+        isStandbySite: view.groups.get(parseProxyId(id).group)?.record.standbySite === true,
+        id,
         host,
         ips: addressBook(),
         secrets,
@@ -288,7 +287,7 @@ export const servicesOf = (
         host,
         address: () => view.cluster?.document.spec.hosts[host]?.address,
         tenure: () => {
-          const own = status()?.groups.find(({ name }) => name === group.split('.')[0]);
+          const own = status()?.groups.find(({ name }) => name === parseProxyId(group).group);
           return own && tenureOf(own);
         },
         onNews,

@@ -2,10 +2,9 @@
  * What a scrape asks of routers, servers and file systems. Each of them may hang, so each gets
  * little time, and its figures are left out if it has not answered by then.
  */
+import { isOfClients } from '../../members/pgbouncer/files.ts';
 import { statfs } from '../../system/paths/fs.ts';
 import { SqlSession, type SqlTarget } from '../../engine/sql.ts';
-import { PGBOUNCER } from '../../manifest/routers.ts';
-import { isOfCheck } from '../../members/pgbouncer/files.ts';
 import type { RouterRunner } from '../../members/router/runner.ts';
 import type { Prepared, RouterRow, RouterTables, Space } from '../../monitoring/metrics/facts.ts';
 import { ADMIN_DATABASE } from '../../router/index.ts';
@@ -41,10 +40,6 @@ const askRouter = <T>(
     if (signal.aborted) connection.destroy();
     return ask(connection);
   });
-
-/** PgBouncer also lists its own database, and those of the agent's check. */
-const isOfClients = ({ database, user }: RouterRow): boolean =>
-  !isOfCheck(database) && !(database === PGBOUNCER && (user ?? PGBOUNCER) === PGBOUNCER);
 
 export const tablesOf = (router: Pick<RouterRunner, 'connect'>): Promise<RouterTables | null> =>
   askRouter(router, async (connection) => ({

@@ -2,6 +2,8 @@
  * Builds the document that `pgorbit status` shows from the cluster's documents and the agents'
  * reports. Pure.
  */
+import { plannedProxies, type Proxy } from '../../contract/proxies.ts';
+import { hostsOf } from '../../manifest/routers.ts';
 import type {
   AgentStatus,
   ArchiveStatus,
@@ -21,13 +23,6 @@ import { displayName, slotName } from '../../decide/group/goals.ts';
 import { patienceMs } from '../../decide/group/news.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
 import type { ArchiveReport, Follower, MemberReport } from '../../model/report.ts';
-import {
-  coordinatorId,
-  coordinatorsOf,
-  routerHosts,
-  PGBOUNCER,
-  pgBouncerHosts,
-} from '../../manifest/routers.ts';
 import type { GroupSpec } from '../../model/spec.ts';
 import { lsnDiff, parseLsn } from '../../system/lsn.ts';
 import { readersAmong } from '../../decide/cluster/readers.ts';
@@ -329,7 +324,7 @@ function routersOf(
 ): Partial<Pick<GroupStatus, 'routers' | 'pgbouncers'>> {
   if (document === null) return {};
   const tenure = tenureOf({ term: record?.term ?? 0, members });
-  const stateOf = (id: string, host: string, ports: RouterStatus['ports']): RouterStatus => {
+  const stateOf = ({ kind, id, name, ports }: Proxy, host: string): RouterStatus => {
     const report = router?.(id, host);
     const closed = Object.values(ports).find(
       (port) => port !== null && report?.ports?.includes(port) === false,
@@ -341,37 +336,26 @@ function routersOf(
     const { address } = document.spec.hosts[host]!;
     const isUnchecked = report?.unchecked === true || (report?.tenure ?? tenure) !== tenure;
     return {
+      ...(name !== undefined && { name }),
       host,
       address,
       pid: report?.pid ?? null,
       error: report?.error ?? late,
       ...(isUnchecked && { unchecked: true as const }),
       ports,
-      ...healthUrl(document.spec, host, ports.rw),
+      ...(kind !== 'pgbouncer' && healthUrl(document.spec, host, ports.rw)),
       ...(report?.lockedRoles && { lockedRoles: report.lockedRoles }),
     };
   };
-  const all = [
-    ...routerHosts(document.spec, group).map(({ name }) =>
-      stateOf(group.name, name, group.router!.ports),
-    ),
-    ...coordinatorsOf(group).map(({ name, host, port }) => ({
-      name,
-      ...stateOf(coordinatorId(group.name, name), host, { rw: port, ro: port, split: port }),
-    })),
-  ];
-  const pgbouncers = (record?.standbySite ? [] : pgBouncerHosts(document.spec, group)).map(
-    ({ name }) => {
-      const ports = { rw: group.pgbouncer!.port, ro: null, split: null };
-      const { healthUrl: _, ...state } = stateOf(coordinatorId(group.name, PGBOUNCER), name, ports);
-      return { name: PGBOUNCER, ...state };
-    },
-  );
-  const listed = (some: RouterStatus[]): RouterStatus[] => {
-    const joined = some.filter(({ host }) => agents.some((agent) => agent.host === host));
-    return joined.length > 0 ? joined : some;
+  const listed = (...kinds: Proxy['kind'][]): RouterStatus[] => {
+    const all = plannedProxies(group)
+      .filter(({ kind }) => kinds.includes(kind))
+      .flatMap((one) => hostsOf(document.spec.hosts, one).map(({ name }) => stateOf(one, name)));
+    const joined = all.filter(({ host }) => agents.some((agent) => agent.host === host));
+    return joined.length > 0 ? joined : all;
   };
-  return { routers: listed(all), pgbouncers: listed(pgbouncers) };
+  const pgbouncers = record?.standbySite ? [] : listed('pgbouncer');
+  return { routers: listed('router', 'coordinator'), pgbouncers };
 }
 
 function endpointsOf(members: MemberStatus[], routers: RouterStatus[]): Endpoints {

@@ -87,12 +87,7 @@ function logOf(cluster: Cluster, groups: GroupStatus[], wanted: string, signal: 
   type Part = { offset: string; lines: string; mark?: string };
   const found = findRouter(groups, wanted);
   if (found !== null) {
-    const {
-      group,
-      id: router,
-      label,
-      router: { host },
-    } = found;
+    const { group, id: router, label, host } = found;
     return {
       whose: { group, member: label },
       read: (part: Part) =>

@@ -1,3 +1,4 @@
+import { behindEndpoint, NAMED_ENDPOINTS } from '../../contract/proxies.ts';
 import type { Define } from '../command.ts';
 import { refuseBoth, warnOfPassword } from '../connect.ts';
 import { fetchLogins, libpqTls } from '../../common/client/access.ts';
@@ -10,7 +11,6 @@ import {
   endpointConnection,
   memberConnection,
 } from '../../control/observe/uri.ts';
-import { PGBOUNCER, ROUTER_ENDPOINTS } from '../../manifest/routers.ts';
 import type { GroupStatus } from '../../model/api.ts';
 import type { Cluster } from '../../common/client/cluster.ts';
 import { awaitRouterTls, offersTls } from '../../control/observe/offers-tls.ts';
@@ -68,7 +68,7 @@ export const define: Define = (command) => {
       if (value === '') throw new PgorbitError('usage', `--${name} is empty`);
     const endpoint = options.endpoint ?? 'rw';
     const isOne =
-      options.member !== undefined || ![...ROUTER_ENDPOINTS, PGBOUNCER].includes(endpoint);
+      options.member !== undefined || !NAMED_ENDPOINTS.some((name) => name === endpoint);
     if (options.allHosts === true && isOne)
       throw new PgorbitError(
         'usage',
@@ -84,8 +84,7 @@ export const define: Define = (command) => {
         options.member === undefined ? null : chooseMember(status.groups, options.member);
       const group = chosen?.group ?? chooseClientGroup(status.groups, options.group);
       const spec = (await cluster.document()).spec.groups[group.name];
-      const isPooled = endpoint === PGBOUNCER && group.sharding === undefined;
-      const proxy = chosen === null ? (isPooled ? spec?.pgbouncer : spec?.router) : null;
+      const proxy = chosen === null ? behindEndpoint(endpoint, group, spec).settings : null;
       const account = await loginOf(context, cluster, group, user, options.db);
       const uriOptions: UriOptions = {
         // Only the user knows the authority of an own certificate.
@@ -136,17 +135,14 @@ function onlyDatabaseOf(
 }
 
 function groupConnection(group: GroupStatus, wanted: string, options: UriOptions): Connection {
-  if (wanted === PGBOUNCER && group.sharding === undefined) {
-    if (group.pgbouncers === undefined)
-      throw new PgorbitError('usage', `group ${group.name} runs no PgBouncer`, {
-        hint: 'add `pgbouncer: true` to the group in the manifest; a standby site starts it when it is promoted',
-      });
-    return endpointConnection('rw', { ...group, routers: group.pgbouncers }, options);
-  }
-  const endpoint = ROUTER_ENDPOINTS.find((name) => name === wanted);
+  const { endpoint, routers } = behindEndpoint(wanted, group);
+  if (routers === undefined)
+    throw new PgorbitError('usage', `group ${group.name} runs no PgBouncer`, {
+      hint: 'add `pgbouncer: true` to the group in the manifest; a standby site starts it when it is promoted',
+    });
   return endpoint === undefined
     ? memberConnection(coordinatorOf(group, wanted)!, options)
-    : endpointConnection(endpoint, group, options);
+    : endpointConnection(endpoint, { ...group, routers }, options);
 }
 
 /** On a loopback address, a server has a certificate only if something needs it, so it is asked. */

@@ -1,5 +1,5 @@
 /** Asks a cluster for the names of its members, branches and so on. */
-import { labelOf, proxiesOf } from '../../decide/cluster/routers.ts';
+import { proxiesOf } from '../../contract/proxies.ts';
 import { fetchLogins } from '../../common/client/access.ts';
 import { listAgents, listClusters } from '../../common/client/admin.ts';
 import type { Cluster } from '../../common/client/cluster.ts';
@@ -65,7 +65,7 @@ const LOOK_UP: Record<
   router: ({ groups }) =>
     groups
       .flatMap((group) => (group.sharding ? [] : proxiesOf(group)))
-      .map((one) => ({ value: labelOf(one) })),
+      .map(({ label }) => ({ value: label })),
   branch: async ({ cluster }) => named((await cluster.call('GET /v1/branches', {})).branches),
   token: async ({ cluster }) => named((await cluster.call('GET /v1/console/tokens', {})).tokens),
   operation: async ({ cluster }) =>

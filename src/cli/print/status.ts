@@ -1,6 +1,5 @@
 /** Formats the output of `pgorbit status`. */
-import { proxiesOf } from '../../decide/cluster/routers.ts';
-import { ROUTER_ENDPOINTS } from '../../manifest/routers.ts';
+import { proxiesOf } from '../../contract/proxies.ts';
 import type {
   ArchiveStatus,
   GroupStatus,
@@ -226,15 +225,15 @@ function renderGroup(group: GroupStatus, style: Style, status: StatusDocument): 
     lines.push(
       `  ${style.yellow('!')} ${phrase}\n    \`pgorbit upgrade\` restarts one member after the other with it\n`,
     );
-  for (const { name, host, address, ports, pid } of proxiesOf(group)) {
+  const proxies = proxiesOf(group);
+  for (const { title, endpoints, host, address, ports, pid } of proxies) {
     const how = pid !== null ? '' : isUnheard(status, host) ? ', unknown' : ', not running';
-    lines.push(
-      name !== undefined
-        ? `  ${group.sharding ? `Coordinator ${name}` : 'PgBouncer'} on ${host}: ${address}:${ports.rw}${how}\n`
-        : `  Router on ${host}: ${ROUTER_ENDPOINTS.map((endpoint) => `${endpoint} ${address}:${ports[endpoint]}`).join(', ')}${how}\n`,
+    const addresses = endpoints.map(
+      (one) => `${endpoints.length > 1 ? `${one} ` : ''}${address}:${ports[one]}`,
     );
+    lines.push(`  ${title} on ${host}: ${addresses.join(', ')}${how}\n`);
   }
-  const locked = (group.pgbouncers ?? []).flatMap(({ lockedRoles = [] }) =>
+  const locked = proxies.flatMap(({ lockedRoles = [] }) =>
     lockedRoles.map(
       ({ name, reason }) =>
         `  ${style.yellow('!')} PgBouncer has locked the role "${printable(name)}": ${reason}\n`,

@@ -1,5 +1,7 @@
 /** Finds free TCP ports for servers. */
 import { createServer, isIPv6 } from 'node:net';
+import { plannedProxies } from '../../contract/proxies.ts';
+import { hostsOf } from '../../manifest/routers.ts';
 import {
   FIRST_MEMBER_PORT,
   FIRST_ROUTER_PORT,
@@ -7,12 +9,6 @@ import {
   openPorts,
   usedPorts,
 } from '../../decide/cluster/ports.ts';
-import {
-  coordinatorsOf,
-  pgBouncerHosts,
-  ROUTER_ENDPOINTS,
-  routerHosts,
-} from '../../manifest/routers.ts';
 import type { ClusterSpec, HostSpec } from '../../model/spec.ts';
 import { knock } from '../../system/knock.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
@@ -98,17 +94,10 @@ export async function choosePorts(spec: ClusterSpec, ask: AskForPort): Promise<v
       throw new PgorbitError('port-in-use', `no port of ${address} is free for member ${member}`);
     spec.groups[group]!.members[member]!.port = port;
   }
-  for (const group of Object.values(spec.groups)) {
-    for (const coordinator of coordinatorsOf(group))
-      coordinator.port ??= await routerPort(spec, [spec.hosts[coordinator.host]!], ask);
-    if (group.sharding !== undefined) continue;
-    const hosts = routerHosts(spec, group);
-    for (const endpoint of ROUTER_ENDPOINTS)
-      if (group.router?.ports[endpoint] === null)
-        group.router.ports[endpoint] = await routerPort(spec, hosts, ask);
-    if (group.pgbouncer?.port === null)
-      group.pgbouncer.port = await routerPort(spec, pgBouncerHosts(spec, group), ask);
-  }
+  for (const proxy of Object.values(spec.groups).flatMap(plannedProxies))
+    for (const endpoint of proxy.endpoints)
+      if (proxy.ports[endpoint] === null)
+        proxy.assign(endpoint, await routerPort(spec, hostsOf(spec.hosts, proxy), ask));
   for (const { what, host, address, port, assign, ...wish } of monitoringPorts(spec)) {
     if (port !== null) continue;
     const except = usedPorts(spec, address);

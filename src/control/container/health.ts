@@ -1,6 +1,5 @@
 /** The health check of a container. It judges this host, so the loss of another one does not fail it. */
-import { proxiesOf } from '../../decide/cluster/routers.ts';
-import { PGBOUNCER } from '../../manifest/routers.ts';
+import { PGBOUNCER, proxiesOf } from '../../contract/proxies.ts';
 import { askOwnAgent } from '../../common/client/joined.ts';
 import type { Control } from '../../common/control.ts';
 import type { AgentConfig } from '../../contract/home.ts';
@@ -20,7 +19,7 @@ export function faultsOn(host: string, groups: readonly Group[]): string[] {
       .filter((one) => one.host === host && one.stoppedSince === undefined)
       .filter(({ state, error }) => error !== null || !['running', 'streaming'].includes(state))
       .map((one) => `${one.name}: ${one.error?.message ?? one.state}`),
-    ...proxiesOf(group)
+    ...proxiesOf({ name, ...group })
       .filter((one) => one.host === host && (one.pid === null || one.error !== null))
       .map(
         ({ error, name: own = 'the router' }) =>

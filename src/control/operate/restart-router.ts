@@ -15,15 +15,15 @@ export async function restartRouter(control: Control, which: Which): Promise<Ope
   return withCluster(control, async (cluster) => {
     const found = findRouter((await cluster.status()).groups, wanted);
     if (found === null) return null;
-    const { group, id, label, router } = found;
+    const { group, id, label, host, pid } = found;
     progress.warn(`the clients of ${label} are cut off`);
     progress.step(`restart ${label}`);
-    await cluster.callHost(router.host, 'POST /v1/router/restart', { router: id }, { signal });
+    await cluster.callHost(host, 'POST /v1/router/restart', { router: id }, { signal });
     progress.background = `The restart of ${label} continues without this command.`;
     for (const deadline = new Deadline(control, DEFAULT_TIMEOUT_MS); ;) {
       const status = await cluster.status();
-      const now = findRouter(status.groups, `${group}/${label}`)?.router;
-      if (now?.pid != null && now.pid !== router.pid && now.error === null && !now.unchecked) {
+      const now = findRouter(status.groups, `${group}/${label}`);
+      if (now?.pid != null && now.pid !== pid && now.error === null && !now.unchecked) {
         progress.done();
         const { primary } = status.groups.find(({ name }) => name === group)!;
         return { operation: 'restart', group, message: `restarted ${label}`, primary, status };

@@ -1,4 +1,5 @@
 /** Asks the agents what the clients of their members and routers are doing. */
+import { proxiesOf } from '../../contract/proxies.ts';
 import type { Cluster } from '../../common/client/cluster.ts';
 import { Interrupted, type Control } from '../../common/control.ts';
 import { isUnheard } from '../../decide/cluster/health.ts';
@@ -83,9 +84,7 @@ export async function lookAtTop(
 
   const askRouters = async (what: { clients?: 'true' }): Promise<SeenRouter[]> => {
     const asked = groups.flatMap((group) =>
-      group.routers.map(async ({ name, host }) => {
-        const router = name === undefined ? group.name : `${group.name}.${name}`;
-        const via = name ?? `router@${host}`;
+      proxiesOf({ ...group, pgbouncers: [] }).map(async ({ id: router, label: via, host }) => {
         if (problems.has(pathOf(group.name, via))) return [];
         const answers = await ask(pathOf(group.name, via), host, () =>
           cluster.callHost(host, 'GET /v1/top/router', { router, ...what }, options),

@@ -1,5 +1,5 @@
 /** Checks whether a cluster is healthy and matches its manifest. Pure. */
-import { proxiesOf } from './routers.ts';
+import { proxiesOf } from '../../contract/proxies.ts';
 import { onlyFollows } from '../adoption/view.ts';
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec, Role } from '../../model/spec.ts';
@@ -105,8 +105,8 @@ export const pendingLogins = ({ groups }: Pick<StatusDocument, 'groups'>): strin
     ...group.members.flatMap(({ name, unchecked }) =>
       unchecked ? `no login to ${name} has passed yet` : [],
     ),
-    ...proxiesOf(group).flatMap(({ name = 'the router', host, unchecked }) =>
-      unchecked ? `no login through ${name} on ${host} has passed yet` : [],
+    ...proxiesOf(group).flatMap(({ shortName, host, unchecked }) =>
+      unchecked ? `no login through ${shortName} on ${host} has passed yet` : [],
     ),
   ]);
 

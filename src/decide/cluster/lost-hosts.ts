@@ -1,4 +1,5 @@
 /** Removes or replaces a host whose machine is lost: when that is safe, and the new manifest. Pure. */
+import { PROXY_KEYS } from '../../contract/proxies.ts';
 import { setEntry, writtenAt } from '../../manifest/edit.ts';
 import type { Departure } from '../../model/agents.ts';
 import type { ClusterEdit, GroupStatus, StatusDocument } from '../../model/api.ts';
@@ -141,8 +142,7 @@ export function withoutReferences(text: string, spec: ClusterSpec, host: string)
     ] as [string[], string][])
       if (isLost(writtenAt(text, [...path, key]))) text = setEntry(text, path, key, undefined);
     for (const { path, hosts } of [
-      { path: [...at, 'router'], hosts: group.router?.hosts },
-      { path: [...at, 'pgbouncer'], hosts: group.pgbouncer?.hosts },
+      ...PROXY_KEYS.map((key) => ({ path: [...at, key], hosts: group[key]?.hosts })),
       ...archives,
     ]) {
       const rest = hosts?.filter((one) => one !== host) ?? [];

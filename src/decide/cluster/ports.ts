@@ -1,12 +1,8 @@
 /** Ports that a manifest leaves open are chosen once and then kept. Pure. */
+import { plannedProxies, ROUTER_ENDPOINTS, type Proxy } from '../../contract/proxies.ts';
 import type { AgentAddress } from '../../model/agents.ts';
-import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
-import {
-  coordinatorsOf,
-  pgBouncerHosts,
-  ROUTER_ENDPOINTS,
-  routerHosts,
-} from '../../manifest/routers.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { coordinatorsOf, hostsOf } from '../../manifest/routers.ts';
 import { PgorbitError } from '../../system/errors.ts';
 
 /** The first port for PostgreSQL; 5432 is left to a server that the machine may have already. */
@@ -59,9 +55,7 @@ export function keepPorts(
 
 /** No port moves by itself, because load balancers and Prometheus are configured with it. */
 function refuseShared(spec: ClusterSpec): void {
-  const proxies = Object.values(spec.groups)
-    .flatMap((group) => (group.sharding === undefined ? proxyPorts(spec, group) : []))
-    .map((one) => ({ ...one, address: spec.hosts[one.host]!.address }));
+  const proxies = proxyPorts(spec).filter(({ kind }) => kind !== 'coordinator');
   for (const { what, address, port } of [...monitoringPorts(spec), ...proxies])
     if (usedPorts(spec, address).filter((other) => other === port).length > 1)
       throw new PgorbitError(
@@ -165,40 +159,29 @@ export function openPorts(spec: ClusterSpec): OpenPort[] {
   );
 }
 
-/** The ports of a group's routers and PgBouncers. */
-const proxyPorts = (
-  spec: ClusterSpec,
-  group: GroupSpec,
-): { what: string; host: string; port: number | null }[] => [
-  ...routerHosts(spec, group).flatMap(({ name: host }) =>
-    Object.values(group.router!.ports).map((port) => ({ what: 'the router', host, port })),
-  ),
-  ...pgBouncerHosts(spec, group).map(({ name: host }) => ({
-    what: 'PgBouncer',
-    host,
-    port: group.pgbouncer!.port,
-  })),
-];
+type ProxyPort = Omit<MonitoringPort, 'from' | 'assign'> & Pick<Proxy, 'kind'>;
+
+/** Each port of each proxy, on each of its hosts. */
+const proxyPorts = (spec: ClusterSpec): ProxyPort[] =>
+  Object.values(spec.groups)
+    .flatMap(plannedProxies)
+    .flatMap(({ kind, noun: what, hosts, endpoints, ports }) =>
+      hostsOf(spec.hosts, { hosts }).flatMap(({ name: host, address }) =>
+        endpoints.map((endpoint) => ({ kind, what, host, address, port: ports[endpoint] })),
+      ),
+    );
 
 /** The ports of the cluster's members, routers, agents and monitoring on an address. */
 export function usedPorts(spec: ClusterSpec, address: string): number[] {
   const hosts = Object.values(spec.hosts).filter((host) => host.address === address);
   const names = new Set(hosts.map((host) => host.name));
-  const members = Object.values(spec.groups).flatMap((group) =>
-    [...Object.values(group.members), ...coordinatorsOf(group)].filter(({ host }) =>
-      names.has(host),
-    ),
-  );
-  const routers = Object.values(spec.groups).flatMap((group) =>
-    proxyPorts(spec, group).flatMap(({ host, port }) => (names.has(host) ? port : [])),
-  );
-  const watching = [
+  const members = Object.values(spec.groups).flatMap((group) => Object.values(group.members));
+  return [
+    ...hosts.map(({ port }) => port),
+    ...[...members, ...proxyPorts(spec)].flatMap(({ host, port }) => (names.has(host) ? port : [])),
     ...monitoringPorts(spec).flatMap((one) => (one.address === address ? one.port : [])),
     ...hosts.map(({ consolePort }) => consolePort ?? null),
-  ];
-  return [...[...hosts, ...members].map((one) => one.port), ...routers, ...watching].filter(
-    (port) => port !== null,
-  );
+  ].filter((port) => port !== null);
 }
 
 /** The members of `after` that are new, or have another host or port than in `before`. */
@@ -222,19 +205,13 @@ export function newMembers(
   );
 }
 
-/** The ports of routers and coordinators in `after` that the cluster did not use on their address. */
+/** The ports of proxies in `after` that the cluster did not use on their address. */
 export function newRouterPorts(
   before: ClusterSpec | null,
   after: ClusterSpec,
 ): { what: string; host: string; address: string; port: number }[] {
-  return Object.values(after.groups)
-    .flatMap((group) => [
-      ...proxyPorts(after, group),
-      ...coordinatorsOf(group).map((one) => ({ ...one, what: `coordinator ${one.name}` })),
-    ])
-    .flatMap(({ what, host, port }) => {
-      const { address } = after.hosts[host]!;
-      const isOwn = before !== null && port !== null && usedPorts(before, address).includes(port);
-      return port === null || isOwn ? [] : [{ what, host, address, port }];
-    });
+  return proxyPorts(after).flatMap(({ what, host, address, port }) => {
+    const isOwn = before !== null && port !== null && usedPorts(before, address).includes(port);
+    return port === null || isOwn ? [] : [{ what, host, address, port }];
+  });
 }

@@ -1,10 +1,6 @@
 /** Chooses the routers that a URI or a command names, and those that a change concerns. Pure. */
-import {
-  coordinatorId,
-  coordinatorsOf,
-  pgBouncerHosts,
-  routerHosts,
-} from '../../manifest/routers.ts';
+import { plannedProxies, proxiesOf, type ProxyStatus } from '../../contract/proxies.ts';
+import { hostsOf } from '../../manifest/routers.ts';
 import type { GroupStatus, RouterStatus } from '../../model/api.ts';
 import type { CertificateFiles, ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -14,19 +10,6 @@ import { PgorbitError } from '../../system/errors.ts';
  * Without it, a client waits for a frozen host instead of trying the next one.
  */
 export const CONNECT_TIMEOUT = '5';
-
-/** The routers, coordinators and PgBouncers of a group. */
-export const proxiesOf = <R>({
-  routers,
-  pgbouncers = [],
-}: {
-  routers: readonly R[];
-  pgbouncers?: readonly R[];
-}): R[] => [...routers, ...pgbouncers];
-
-/** The name by which commands find it. A coordinator may be called pgbouncer, but has all ports. */
-export const labelOf = ({ name, host, ports }: RouterStatus): string =>
-  name === undefined || ports.ro === null ? `${name ?? 'router'}@${host}` : name;
 
 /** Routers that accept clients come first, and among them those of the hosts `here`. */
 export function byPreference<R extends Partial<Pick<RouterStatus, 'host' | 'pid' | 'error'>>>(
@@ -38,66 +21,45 @@ export function byPreference<R extends Partial<Pick<RouterStatus, 'host' | 'pid'
   return routers.toSorted((a, b) => rank(a) - rank(b));
 }
 
-export interface NamedRouter {
-  group: string;
-  /** Its name for people, and the one under which its agent runs it. */
-  label: string;
-  id: string;
-  router: RouterStatus;
-}
-
 /**
  * Finds a coordinator by its name, a router by `router` or `router@HOST`, or likewise a PgBouncer, each
  * with an optional `GROUP/` before it. Returns null if there is none, or if a member has that name.
  * @throws `usage` if the name is ambiguous
  */
-export function findRouter(groups: readonly GroupStatus[], wanted: string): NamedRouter | null {
+export function findRouter(
+  groups: readonly GroupStatus[],
+  wanted: string,
+): (ProxyStatus & { group: string }) | null {
   const isMeant = (group: string, name: string): boolean =>
     wanted === name || wanted === `${group}/${name}`;
   if (groups.some((group) => group.members.some(({ name }) => isMeant(group.name, name))))
     return null;
   const found = groups
-    .flatMap(({ name: group, ...rest }) =>
-      proxiesOf(rest).map((router) => ({
-        group,
-        label: labelOf(router),
-        id: router.name === undefined ? group : coordinatorId(group, router.name),
-        router,
-      })),
-    )
-    .filter(
-      ({ group, label, router }) =>
-        isMeant(group, label) || isMeant(group, router.name ?? 'router'),
-    );
+    .flatMap((group) => proxiesOf(group).map((proxy) => ({ ...proxy, group: group.name })))
+    .filter(({ group, label, kind, name = kind }) => isMeant(group, label) || isMeant(group, name));
   if (found.length < 2) return found[0] ?? null;
   throw new PgorbitError('usage', `${JSON.stringify(wanted)} can mean several routers`, {
     hint: `say which: ${found.map(({ group, label }) => `${group}/${label}`).join(' or ')}`,
   });
 }
 
-/** What a group's routers or PgBouncers need of their hosts. */
+/** What a proxy needs of its hosts. */
 interface ProxyNeeds {
   hosts: string[];
   certificate: CertificateFiles | undefined;
   /** Those of a PgBouncer. */
-  settings?: Record<string, string>;
+  settings: Record<string, string> | undefined;
 }
 
 const needsOf = (spec: ClusterSpec): ProxyNeeds[] =>
-  Object.values(spec.groups).flatMap((group) => {
-    const { router, pgbouncer } = group;
-    const routed = [
-      ...routerHosts(spec, group).map(({ name }) => name),
-      ...coordinatorsOf(group).map(({ host }) => host),
-    ];
-    const pooled = pgBouncerHosts(spec, group).map(({ name }) => name);
-    return [
-      router?.certificate ? { hosts: routed, certificate: router.certificate } : [],
-      pgbouncer
-        ? { hosts: pooled, certificate: pgbouncer.certificate, settings: pgbouncer.settings }
-        : [],
-    ].flat();
-  });
+  Object.values(spec.groups)
+    .flatMap(plannedProxies)
+    .map((proxy) => ({
+      hosts: hostsOf(spec.hosts, proxy).map(({ name }) => name),
+      certificate: proxy.settings?.certificate,
+      settings: proxy.kind === 'pgbouncer' ? proxy.settings.settings : undefined,
+    }))
+    .filter(({ certificate, settings }) => certificate !== undefined || settings !== undefined);
 
 /** The needs that are new, so that the hosts have to be checked. An old fault must not prevent a repair. */
 export function changedProxies(before: ClusterSpec | null, after: ClusterSpec): ProxyNeeds[] {

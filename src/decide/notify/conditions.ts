@@ -3,7 +3,7 @@
  *
  * The errors of servers and the failures of test restores may quote a query, so they are left out.
  */
-import { PGBOUNCER } from '../../manifest/routers.ts';
+import { PGBOUNCER } from '../../contract/proxies.ts';
 import type {
   GroupStatus,
   MemberStatus,

@@ -1,12 +1,10 @@
 /** Generates the files of PgBouncer. Pure. */
 import { join } from 'node:path';
+import { PGBOUNCER } from '../../contract/proxies.ts';
+import type { PgBouncerConfig } from '../../contract/router.ts';
 import { EVERYWHERE, pgBouncerWord } from '../../engine/pgbouncer-rules.ts';
-import { PGBOUNCER } from '../../manifest/routers.ts';
-import type { RouterConfig } from '../../router/index.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
 import { SUPERVISOR, type Role } from './users.ts';
-
-export type PgBouncerConfig = RouterConfig & Required<Pick<RouterConfig, 'pgbouncer'>>;
 
 /** Leads the agent's check to `postgres`, by a connection for which clients do not compete. */
 export const CHECK_DATABASE = 'pgorbit_check';
@@ -14,6 +12,9 @@ export const CHECK_DATABASE = 'pgorbit_check';
 export const DETOUR_DATABASE = 'pgorbit_check_template1';
 export const isOfCheck = (database: unknown): boolean =>
   database === CHECK_DATABASE || database === DETOUR_DATABASE;
+/** For the rows of SHOW, among which PgBouncer also lists its own database and those of the check. */
+export const isOfClients = ({ database, user }: Record<string, unknown>): boolean =>
+  !isOfCheck(database) && !(database === PGBOUNCER && (user ?? PGBOUNCER) === PGBOUNCER);
 /** A primary that is about to stop takes the end of such a session for the pause of its PgBouncer. */
 export const PROBE_APPLICATION = 'pgorbit pgbouncer';
 export const INI = 'pgbouncer.ini';

@@ -5,7 +5,7 @@
  */
 import { dirname } from 'node:path';
 import { decodeText } from '../../contract/format.ts';
-import { SUPERVISOR_FILE } from '../../contract/router.ts';
+import { decodeConfig, SUPERVISOR_FILE } from '../../contract/router.ts';
 import { readyLine } from '../../router/index.ts';
 import { inheritBook } from '../../system/addresses.ts';
 import { endWith, log } from '../../system/companion-log.ts';
@@ -21,17 +21,13 @@ import { Supervisor } from './supervisor.ts';
 const LINE_BYTES = 8192;
 
 async function run(file = ''): Promise<void> {
-  const { pgbouncer, worker, ...config } = decodeText(SUPERVISOR_FILE, readFileSync(file), file);
-  if (pgbouncer === undefined)
+  const config = decodeConfig(decodeText(SUPERVISOR_FILE, readFileSync(file), file));
+  if (config.kind !== 'pgbouncer')
     throw new PgorbitError('usage', `${file} is not that of a PgBouncer`);
   const dir = dirname(file);
   const lock = await claimFolder(ownFolder(dir), 'PgBouncer supervisor');
-  const place = { dir, program: worker[0]!, user: await postgresOsUser() };
-  const supervisor = new Supervisor(
-    { ...config, pgbouncer },
-    place,
-    (await readState(dir)).process,
-  );
+  const place = { dir, program: config.worker[0]!, user: await postgresOsUser() };
+  const supervisor = new Supervisor(config, place, (await readState(dir)).process);
   let released: Promise<void> | undefined;
   const stop = async (drain: boolean): Promise<void> => {
     await supervisor.stop(drain);

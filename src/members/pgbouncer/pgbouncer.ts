@@ -1,7 +1,8 @@
 /** One process of PgBouncer, its files, and the commands of its database `pgbouncer`. */
 import { join } from 'node:path';
+import { PGBOUNCER } from '../../contract/proxies.ts';
+import type { PgBouncerConfig } from '../../contract/router.ts';
 import { pgBouncerWord } from '../../engine/pgbouncer-rules.ts';
-import { PGBOUNCER } from '../../manifest/routers.ts';
 import type { LockedRole } from '../../model/report.ts';
 import { adoptCompanion } from '../../system/companion.ts';
 import { readText, writeDurably } from '../../system/durable.ts';
@@ -26,15 +27,7 @@ import { launch, type WatchedProcess } from '../../system/watched-process.ts';
 import { ClientConnection, UpstreamError } from '../../wire/client.ts';
 import { queryWithin, type TextRow } from '../../wire/rows.ts';
 import { pausedDatabases } from './compat.ts';
-import {
-  filesOf,
-  INI,
-  isOfCheck,
-  settingIn,
-  USERS,
-  type PgBouncerConfig,
-  type Target,
-} from './files.ts';
+import { filesOf, INI, isOfCheck, settingIn, USERS, type Target } from './files.ts';
 import { Pools } from './pools.ts';
 import type { Catalog } from './probe.ts';
 import { kill, writeState } from './state.ts';

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import type { PgBouncerConfig } from '../../contract/router.ts';
 import type { TextRow } from '../../wire/rows.ts';
-import type { PgBouncerConfig } from './files.ts';
 import { Pools } from './pools.ts';
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['performance'] }));

@@ -1,10 +1,11 @@
 /** Sizes the pools of a PgBouncer, retires their old connections, and ends the clients of those that get none. */
+import type { PgBouncerConfig } from '../../contract/router.ts';
 import { pgBouncerWord } from '../../engine/pgbouncer-rules.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { until } from '../../system/wait.ts';
 import type { TextRow } from '../../wire/rows.ts';
 import { poolSize, steadySize } from './decisions.ts';
-import { isOfCheck, lifetimeSeconds, waitSeconds, type PgBouncerConfig } from './files.ts';
+import { isOfCheck, lifetimeSeconds, waitSeconds } from './files.ts';
 
 /** PgBouncer runs several commands without doing anything in between. */
 type Ask = (commands: string | string[]) => Promise<TextRow[]>;

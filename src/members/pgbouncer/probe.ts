@@ -1,4 +1,5 @@
 /** Watches the primary for the supervisor of a PgBouncer, and reads the roles that may log in. */
+import type { PgBouncerConfig } from '../../contract/router.ts';
 import { UNDO_ROLES_SQL } from '../../model/top.ts';
 import { isUnreachable } from '../../router/index.ts';
 import { toReport, type ErrorReport } from '../../system/errors.ts';
@@ -9,7 +10,7 @@ import { numbered, ownOptions } from '../../wire/own-settings.ts';
 import { queryWithin } from '../../wire/rows.ts';
 import type { Sighting } from './decisions.ts';
 import { Detour } from './detour.ts';
-import { PROBE_APPLICATION, type PgBouncerConfig, type Target } from './files.ts';
+import { PROBE_APPLICATION, type Target } from './files.ts';
 import { VERIFIER_BYTES, type Role } from './users.ts';
 
 const LOOK_MS = 1_000;

@@ -3,6 +3,7 @@
  * time limit, so this process follows the topology, and outlives the agent.
  */
 import { isDeepStrictEqual } from 'node:util';
+import type { PgBouncerConfig } from '../../contract/router.ts';
 import type { PgBouncerState } from '../../contract/router.ts';
 import { FAILOVER_MS } from '../../router/index.ts';
 import { knownIps } from '../../system/addresses.ts';
@@ -14,7 +15,7 @@ import { backOff } from '../../system/wait.ts';
 import { TopologyFollower } from '../../topology/follow.ts';
 import type { GroupTopology } from '../../topology/topology.ts';
 import { awaitsAgents, phaseOf, type Phase, type Situation } from './decisions.ts';
-import type { PgBouncerConfig, Target } from './files.ts';
+import type { Target } from './files.ts';
 import { isRefusal, PgBouncer, type Place } from './pgbouncer.ts';
 import { Probe, type Catalog } from './probe.ts';
 import { writeState } from './state.ts';

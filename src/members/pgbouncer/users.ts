@@ -4,8 +4,8 @@
  * passwords. Pure.
  */
 import { randomBytes } from 'node:crypto';
+import { PGBOUNCER } from '../../contract/proxies.ts';
 import { pgBouncerWord } from '../../engine/pgbouncer-rules.ts';
-import { PGBOUNCER } from '../../manifest/routers.ts';
 import type { LockedRole } from '../../model/report.ts';
 
 /** The supervisor's name in PgBouncer. No role can have it, because of its prefix. */

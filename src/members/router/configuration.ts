@@ -1,4 +1,6 @@
-/** The configuration of a group's router on one host, from the cluster's documents. Pure. */
+/** The configuration of a group's proxy on one host, from the cluster's documents. Pure. */
+import { parseProxyId, plannedProxies, type Proxy } from '../../contract/proxies.ts';
+import type { PgBouncerConfig, ProxyConfig, WaysConfig } from '../../contract/router.ts';
 import {
   nodeCertificate,
   relayKey,
@@ -7,24 +9,16 @@ import {
 } from '../../engine/node-certificate.ts';
 import { remoteTlsOf, serverTls, trustsRouters } from '../../engine/server-tls.ts';
 import { ROUTER } from '../../manifest/defaults.ts';
-import {
-  coordinatorId,
-  coordinatorsOf,
-  ROUTER_ENDPOINTS,
-  routerHosts,
-  PGBOUNCER,
-  pgBouncerHosts,
-} from '../../manifest/routers.ts';
+import { coordinatorsOf, hostsOf } from '../../manifest/routers.ts';
 import { ownAccounts } from '../../model/adoption.ts';
 import type {
   ClusterSpec,
   GroupSpec,
+  PgBouncerSettings,
   RouterEndpoint,
   SecretsDocument,
-  HostSpec,
-  PgBouncerSettings,
 } from '../../model/spec.ts';
-import { ADMIN_DATABASE, type RouterConfig, type WaysConfig } from '../../router/index.ts';
+import { ADMIN_DATABASE } from '../../router/index.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
 import { type AddressBook, knownIps } from '../../system/addresses.ts';
 import { parseRule } from '../../engine/hba-rule.ts';
@@ -39,8 +33,8 @@ export interface RouterInput {
   stopped: boolean;
   /** Such a group has no primary, and so no PgBouncer. */
   isStandbySite?: boolean;
-  /** The name of the group, or the coordinatorId() of one of its coordinators or of its PgBouncer. */
-  group: string;
+  /** The id of the proxy. */
+  id: string;
   /** Whether a datanode has the cluster's definitions, which a new one has to copy first. */
   hasDefinitions: (datanode: string) => boolean;
   host: string;
@@ -55,57 +49,41 @@ export interface RouterInput {
   version: string;
 }
 
-const KINDS: Record<RouterEndpoint, 'write' | 'read' | 'split'> = {
+const ENDPOINTS: Record<RouterEndpoint, 'write' | 'read' | 'split'> = {
   rw: 'write',
   ro: 'read',
   split: 'split',
 };
 
-/** Null if this host runs no router of the group, or if it can't run yet. */
-export function routerConfig(input: RouterInput): RouterConfig | null {
+/** Null if the proxy has been removed, does not run on this host, or can't run yet. */
+export function proxyConfig(input: RouterInput): ProxyConfig | null {
   const { spec, ca } = input;
   // It starts shortly before the end of an adoption, so that clients need not wait for that.
   const phase = input.secrets.adoption?.phase;
   if (phase === 'following' || phase === 'abandoned') return null;
   const secrets = ownAccounts(input.secrets);
-  const [name = ''] = input.group.split('.');
-  const group = spec.groups[name];
+  const group = spec.groups[parseProxyId(input.id).group];
   if (input.stopped || group === undefined) return null;
-  if (group.pgbouncer && input.group === coordinatorId(name, PGBOUNCER))
-    return pgBouncerConfig(input, group, group.pgbouncer);
-  // Any other name is that of a coordinator or a PgBouncer that has been removed.
-  if (!group.router || (input.group !== name && group.sharding === undefined)) return null;
-  const coordinator = coordinatorsOf(group).find(
-    (one) => coordinatorId(name, one.name) === input.group,
-  );
-  const hosts =
-    coordinator === undefined ? routerHosts(spec, group) : [spec.hosts[coordinator.host]!];
-  const ports =
-    coordinator === undefined
-      ? group.router.ports
-      : { rw: coordinator.port, ro: null, split: null };
-  const listening = listeningOf(input, group, hosts);
-  if (listening === null) return null;
-  const { listens, ...common } = listening;
-  const { connections, clients, waitMs, maxLagMs, consistency } = group.router;
-  const { certificate, limits, idleMs } = group.router;
+  const proxy = plannedProxies(group).find(({ id }) => id === input.id);
+  const listening = proxy && listeningOf(input, group, proxy);
+  if (!listening || proxy.settings === null) return null;
+  if (proxy.kind === 'pgbouncer') return pgBouncerConfig(input, group, proxy.settings, listening);
+  const { endpoints, ...common } = listening;
+  const { connections, clients, waitMs, maxLagMs, consistency } = proxy.settings;
+  const { workers = ROUTER.workers, certificate, limits, idleMs } = proxy.settings;
   const remoteTls = remoteTlsOf(serverTls(group.settings), ca) ?? null;
   return {
     ...common,
-    ...(group.sharding === undefined
-      ? {}
+    ...(proxy.kind === 'router'
+      ? { kind: proxy.kind }
       : {
-          datanodes: group.sharding.datanodes.filter(input.hasDefinitions),
+          kind: proxy.kind,
+          datanodes: group.sharding!.datanodes.filter(input.hasDefinitions),
           isShared: coordinatorsOf(group).length > 1,
           ...(group.usesCitus && { usesCitus: true }),
         }),
-    endpoints: ROUTER_ENDPOINTS.flatMap((endpoint) => {
-      const port = ports[endpoint];
-      return port === null
-        ? []
-        : listens.map((ip) => ({ endpoint: KINDS[endpoint], host: ip, port }));
-    }),
-    workers: group.router.workers ?? ROUTER.workers,
+    endpoints,
+    workers,
     connections,
     clients,
     waitMs,
@@ -131,26 +109,31 @@ export function routerConfig(input: RouterInput): RouterConfig | null {
   };
 }
 
-type Listening = Pick<RouterConfig, 'group' | 'account' | 'tls' | 'requireTls' | 'version'> & {
-  listens: readonly string[];
-};
+type Listening = Pick<
+  ProxyConfig,
+  'group' | 'account' | 'tls' | 'requireTls' | 'version' | 'endpoints'
+>;
 
-/** Null if this host is none of `hosts`, or still lacks its certificate. */
-function listeningOf(input: RouterInput, group: GroupSpec, hosts: HostSpec[]): Listening | null {
+/** Null if the proxy does not run on this host, or if the host still lacks its certificate. */
+function listeningOf(input: RouterInput, group: GroupSpec, proxy: Proxy): Listening | null {
   const { certificate, version } = input;
-  const host = hosts.find((one) => one.name === input.host);
+  const host = hostsOf(input.spec.hosts, proxy).find((one) => one.name === input.host);
   if (host === undefined) return null;
   const known = knownIps(host.address, input.ips ?? {});
+  const ips = known.length > 0 ? known : [host.address];
   const offersTls = serverTls(group.settings) !== 'off';
   const needsTls = offersTls && !isLocal(host.address);
   if (needsTls && certificate === null) return null;
   return {
     group: group.name,
     account: ownAccounts(input.secrets).monitor,
-    listens: known.length > 0 ? known : [host.address],
     tls: offersTls ? certificate : null,
     requireTls: needsTls && group.requireTls,
     version,
+    endpoints: proxy.endpoints.flatMap((name) => {
+      const port = proxy.ports[name];
+      return port === null ? [] : ips.map((ip) => ({ endpoint: ENDPOINTS[name], host: ip, port }));
+    }),
   };
 }
 
@@ -158,21 +141,20 @@ function pgBouncerConfig(
   input: RouterInput,
   group: GroupSpec,
   { port, mode, settings, clients, waitMs, certificate }: PgBouncerSettings,
-): RouterConfig | null {
+  listening: Listening,
+): PgBouncerConfig | null {
   const { spec } = input;
-  const listening = listeningOf(input, group, pgBouncerHosts(spec, group));
-  if (listening === null || port === null || input.isStandbySite === true) return null;
-  const { listens, ...common } = listening;
+  if (port === null || input.isStandbySite === true) return null;
   const tls = serverTls(group.settings);
   // On a loopback address, the certificate comes a moment later, and would need a restart.
-  if (tls !== 'off' && common.tls === null) return null;
+  if (tls !== 'off' && listening.tls === null) return null;
   const secrets = ownAccounts(input.secrets);
   const remoteTls = remoteTlsOf(tls, input.ca) ?? null;
   const rules = group.hba ?? [];
   const showsCertificate = routedRules(spec, group)?.byCertificate === true;
   return {
-    ...common,
-    endpoints: listens.map((host) => ({ endpoint: 'write', host, port })),
+    kind: 'pgbouncer',
+    ...listening,
     workers: ROUTER.workers,
     maxLagMs: ROUTER.maxLagMs,
     consistency: ROUTER.consistency,

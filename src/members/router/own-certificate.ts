@@ -1,6 +1,6 @@
 /** Follows the files of the user's certificate, and keeps the last one that was sound. */
+import type { ProxyConfig } from '../../contract/router.ts';
 import { flawOf, readOwnCertificate } from '../../common/identity/own-certificate.ts';
-import type { RouterConfig } from '../../router/index.ts';
 import { toReport } from '../../system/errors.ts';
 import { storedConfig } from './process.ts';
 
@@ -11,7 +11,7 @@ export class OwnCertificate {
   /** Why the files are refused; null if they are not. */
   problem: string | null = null;
   readonly #dir: string;
-  #accepted: RouterConfig['ownTls'];
+  #accepted: ProxyConfig['ownTls'];
   #refusedSince: number | null = null;
 
   constructor(dir: string) {
@@ -23,11 +23,11 @@ export class OwnCertificate {
   }
 
   /** Adds the last certificate that was accepted. Without one, the cluster's is used. */
-  addTo(config: RouterConfig): RouterConfig {
+  addTo(config: ProxyConfig): ProxyConfig {
     return config.certificate && this.#accepted ? { ...config, ownTls: this.#accepted } : config;
   }
 
-  async read(files: RouterConfig['certificate']): Promise<void> {
+  async read(files: ProxyConfig['certificate']): Promise<void> {
     try {
       this.#accepted = files && (await readOwnCertificate(files));
       this.problem = this.#refusedSince = null;

@@ -4,12 +4,7 @@
  */
 import { join } from 'node:path';
 import { stat } from '../../system/paths/fs.ts';
-import {
-  PREDECESSOR,
-  type SupervisorFile,
-  type RouterConfig,
-  readyLine,
-} from '../../router/index.ts';
+import { PREDECESSOR, readyLine } from '../../router/index.ts';
 import type { Account } from '../../system/account.ts';
 import {
   adoptCompanion,
@@ -29,7 +24,13 @@ import { socketIn } from '../../topology/lines.ts';
 import { readTail } from '../../system/files.ts';
 import { until } from '../../system/wait.ts';
 import { decodeIfSound } from '../../contract/format.ts';
-import { SUPERVISOR_FILE } from '../../contract/router.ts';
+import {
+  encodeConfig,
+  SUPERVISOR_FILE,
+  type ProxyConfig,
+  type StoredConfig,
+  type SupervisorFile,
+} from '../../contract/router.ts';
 import { VERSIONS } from '../../contract/versions.ts';
 import { requirePgBouncer } from '../../engine/pgbouncer.ts';
 import { findSingleProcess } from './compat.ts';
@@ -61,30 +62,42 @@ export interface RouterPlace {
   account: Account;
 }
 
+/** The programs of the supervisors, and their names in errors. */
+const SUPERVISORS = {
+  router: { program: 'router', what: WHAT },
+  coordinator: { program: 'router', what: WHAT },
+  pgbouncer: { program: 'pgbouncer', what: 'the supervisor of PgBouncer' },
+} as const;
+
+/** The command that the supervisor runs. With `dir`, a process listing shows a worker's router. */
+async function workerCommand(config: ProxyConfig, dir: string): Promise<string[]> {
+  const node = [process.execPath, '--expose-gc'];
+  switch (config.kind) {
+    case 'router':
+      return [...node, ...WORKER_FLAGS, programFile('router-worker'), dir];
+    case 'coordinator':
+      return [...node, ...COORDINATOR_FLAGS, programFile('sharding'), dir];
+    case 'pgbouncer':
+      return [await requirePgBouncer(config.pgbouncer.settings)];
+  }
+}
+
 /** Writes the configuration, which contains a password and a key. */
 async function writeConfig(
   { dir, feed, account: { user } }: RouterPlace,
-  config: RouterConfig,
+  config: ProxyConfig,
 ): Promise<void> {
-  const program =
-    config.datanodes === undefined
-      ? [...WORKER_FLAGS, programFile('router-worker')]
-      : [...COORDINATOR_FLAGS, programFile('sharding')];
   const file: SupervisorFile = {
-    ...config,
+    ...encodeConfig(config),
     feed: socketIn(await reach(feed, user)),
-    // `dir` is passed so that a process listing shows to which router a worker belongs.
-    worker:
-      config.pgbouncer === undefined
-        ? [process.execPath, '--expose-gc', ...program, dir]
-        : [await requirePgBouncer(config.pgbouncer.settings)],
+    worker: await workerCommand(config, dir),
     supervisor: VERSIONS.supervisor,
   };
   await writeDurably(supervisorFile(dir), `${JSON.stringify(file, null, 2)}\n`, { mode: 0o600 });
 }
 
 /** The configuration that the last process has got; null if there is none. */
-export async function storedConfig(dir: string): Promise<RouterConfig | null> {
+export async function storedConfig(dir: string): Promise<StoredConfig | null> {
   const text = await readText(supervisorFile(dir));
   return text === null ? null : decodeIfSound(SUPERVISOR_FILE, text, supervisorFile(dir));
 }
@@ -96,15 +109,14 @@ export async function storedConfig(dir: string): Promise<RouterConfig | null> {
  */
 export async function startRouter(
   place: RouterPlace,
-  config: RouterConfig,
+  config: ProxyConfig,
   predecessor?: ProcessId,
 ): Promise<Companion> {
   await writeConfig(place, config);
   const log = logFile(place.dir);
-  if (config.pgbouncer !== undefined) await kill(predecessor ?? null);
+  if (config.kind === 'pgbouncer') await kill(predecessor ?? null);
   return startCompanion({
-    what: config.pgbouncer === undefined ? WHAT : 'the supervisor of PgBouncer',
-    program: config.pgbouncer === undefined ? 'router' : 'pgbouncer',
+    ...SUPERVISORS[config.kind],
     configFile: supervisorFile(place.dir),
     logFile: log,
     user: place.account.user,
@@ -120,7 +132,7 @@ export async function startRouter(
  */
 export async function reloadRouter(
   place: RouterPlace,
-  config: RouterConfig,
+  config: ProxyConfig,
   { id }: Companion,
 ): Promise<void> {
   const log = logFile(place.dir);

@@ -4,16 +4,11 @@
  */
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import { PGBOUNCER } from '../../contract/proxies.ts';
 import { chmod, mkdir } from '../../system/paths/fs.ts';
-import type { PgBouncerState } from '../../contract/router.ts';
+import type { PgBouncerState, ProxyConfig } from '../../contract/router.ts';
 import type { RouterReport } from '../../model/report.ts';
-import { PGBOUNCER } from '../../manifest/routers.ts';
-import {
-  ADMIN_DATABASE,
-  AGENT_APPLICATION,
-  CHECK_APPLICATION,
-  type RouterConfig,
-} from '../../router/index.ts';
+import { ADMIN_DATABASE, AGENT_APPLICATION, CHECK_APPLICATION } from '../../router/index.ts';
 import type { Companion } from '../../system/companion.ts';
 import { exists } from '../../system/durable.ts';
 import {
@@ -80,7 +75,7 @@ export class RouterRunner {
    * The configuration that the router is to have; null if this host is to have no router of the
    * group; undefined until the agent knows.
    */
-  #wanted: RouterConfig | null | undefined;
+  #wanted: ProxyConfig | null | undefined;
   /** The revisions of the cluster's document from which `#wanted` and `#config` come. */
   #wantedRevision = 0;
   #revision = 0;
@@ -89,7 +84,7 @@ export class RouterRunner {
     this.#bell.ring();
   });
   /** The configuration that the process has; null if that is not known. */
-  #config: RouterConfig | null = null;
+  #config: ProxyConfig | null = null;
   /** The ports of the last configuration that a process has taken. */
   #ports: number[] | null = null;
   #error: ErrorReport | null = null;
@@ -121,7 +116,7 @@ export class RouterRunner {
     });
   }
 
-  obey(config: RouterConfig | null, revision: number): void {
+  obey(config: ProxyConfig | null, revision: number): void {
     [this.#wanted, this.#wantedRevision] = [config, revision];
     if (config !== null) this.#gone = false;
     this.#bell.ring();
@@ -169,12 +164,13 @@ export class RouterRunner {
     const { group } = this.#options;
     if (this.#wanted == null) return null;
     const ports = this.#ports === null ? {} : { ports: this.#ports };
-    const pid = (this.#wanted.pgbouncer ? this.#pgBouncer?.process : this.#own.process?.id)?.pid;
+    const serving =
+      this.#wanted.kind === 'pgbouncer' ? this.#pgBouncer?.process : this.#own.process?.id;
     const lockedRoles = this.#pgBouncer?.lockedRoles;
     const unchecked = this.#isUnchecked && { unchecked: true as const };
     return {
       group,
-      pid: pid ?? null,
+      pid: serving?.pid ?? null,
       ...ports,
       revision: this.#revision,
       error: this.#error,
@@ -190,7 +186,7 @@ export class RouterRunner {
     return process !== null && process !== this.#checked && this.#error === null;
   }
 
-  async #round(ordered: RouterConfig | null, revision: number): Promise<void> {
+  async #round(ordered: ProxyConfig | null, revision: number): Promise<void> {
     const { dir } = this.#options;
     try {
       await this.certificate.read(ordered?.certificate);
@@ -241,15 +237,15 @@ export class RouterRunner {
   ): Promise<ClientConnection | null> {
     const first = config?.endpoints[0];
     if (config === null || first === undefined || this.#own.process === null) return null;
-    const isAdmin = config.pgbouncer !== undefined && database === ADMIN_DATABASE;
+    const isPgBouncer = config.kind === 'pgbouncer';
     return ClientConnection.connect(
       {
         host: this.#options.address?.() ?? first.host,
         port: first.port,
         ...config.account,
         applicationName,
-        minor: config.pgbouncer && 0,
-        parameters: { database: isAdmin ? PGBOUNCER : database },
+        minor: isPgBouncer ? 0 : undefined,
+        parameters: { database: isPgBouncer && database === ADMIN_DATABASE ? PGBOUNCER : database },
         // The address is this machine's, and SCRAM proves who answers.
         remoteTls: config.ownTls ? { rejectUnauthorized: false } : (config.remoteTls ?? undefined),
         timeoutMs: LOGIN_MS,
@@ -258,17 +254,17 @@ export class RouterRunner {
     );
   }
 
-  connectAs(account: RouterConfig['account'], database: string): Promise<ClientConnection | null> {
+  connectAs(account: ProxyConfig['account'], database: string): Promise<ClientConnection | null> {
     return this.connect(database, undefined, this.#config && { ...this.#config, account });
   }
 
   /** Logs in like a client, because a running router may still be unable to reach a server. */
-  async #logIn(config: RouterConfig): Promise<void> {
+  async #logIn(config: ProxyConfig): Promise<void> {
     const { process } = this.#own;
     const tenure = this.#options.tenure();
     let failure: ErrorReport | null = null;
     try {
-      if (config.pgbouncer !== undefined) await this.#checkPgBouncer(config);
+      if (config.kind === 'pgbouncer') await this.#checkPgBouncer(config);
       else (await this.connect('postgres', undefined, config, CHECK_APPLICATION))?.destroy();
     } catch (error) {
       if (isOutOfDescriptors(error)) return;
@@ -285,7 +281,7 @@ export class RouterRunner {
   }
 
   /** PgBouncer completes a login without a server, so the check needs a query. */
-  async #checkPgBouncer(config: RouterConfig): Promise<void> {
+  async #checkPgBouncer(config: ProxyConfig): Promise<void> {
     this.#pgBouncer = await readState(this.#options.dir);
     const { error } = this.#pgBouncer;
     const failingSince = this.#failingSince ?? performance.now();
@@ -311,9 +307,13 @@ export class RouterRunner {
   }
 
   /** Applies a new configuration, with the router's ports open, or stops the router. */
-  async #change(process: Companion, wanted: RouterConfig | null): Promise<void> {
+  async #change(process: Companion, wanted: ProxyConfig | null): Promise<void> {
     this.#config = null;
-    if (wanted !== null && !wanted.pgbouncer && isSupervisor(this.#options.dir, process)) {
+    if (
+      wanted !== null &&
+      wanted.kind !== 'pgbouncer' &&
+      isSupervisor(this.#options.dir, process)
+    ) {
       await reloadRouter(this.#options, wanted, process);
       this.#config = wanted;
       this.#own.failures = 0;
@@ -325,7 +325,7 @@ export class RouterRunner {
     else this.#watch(await startRouter(this.#options, wanted, process.id), wanted);
   }
 
-  #watch(process: Companion, config: RouterConfig | null): void {
+  #watch(process: Companion, config: ProxyConfig | null): void {
     this.#own.watch(process);
     this.#config = config;
   }
@@ -341,7 +341,7 @@ export class RouterRunner {
         level: 'error',
         kind: 'router-failed',
         group,
-        message: `${this.#wanted?.pgbouncer ? 'PgBouncer' : 'the router'} on ${host} does not run: ${this.#error.message}`,
+        message: `${this.#wanted?.kind === 'pgbouncer' ? 'PgBouncer' : 'the router'} on ${host} does not run: ${this.#error.message}`,
       });
   }
 }

@@ -1,9 +1,9 @@
 /** The series about this host's routers and coordinators. Pools have pgbouncer_exporter's names. */
+import { parseProxyId, plannedProxies } from '../../contract/proxies.ts';
 import type { MetricFacts, RouterFacts, RouterRow, RouterTables } from './facts.ts';
 import { family, OF_HOST, type Series } from './family.ts';
 
-/** A coordinator is reported as GTM.NAME, and a PgBouncer as GROUP.pgbouncer. */
-const groupOf = ({ report }: RouterFacts): string => report.group.split('.')[0]!;
+const groupOf = ({ report }: RouterFacts): string => parseProxyId(report.group).group;
 
 const OF_ROUTER = {
   ...OF_HOST,
@@ -69,8 +69,9 @@ export const PGBOUNCER_SERIES: Series[] = [
       'The maximum number of clients of each endpoint.',
       (router, { groups }) => {
         const spec = groups.find((one) => one.spec.name === groupOf(router))?.spec;
-        const isPgBouncer = spec?.pgbouncer !== undefined && router.report.group !== spec.name;
-        return (isPgBouncer ? spec.pgbouncer : spec?.router)?.clients;
+        const proxy = spec && plannedProxies(spec).find(({ id }) => id === router.report.group);
+        // A proxy may still report for a moment after it has left the spec.
+        return (proxy?.settings ?? spec?.router)?.clients;
       },
     ],
   }),

@@ -7,6 +7,7 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { connect } from 'node:net';
 import { checkServerIdentity } from 'node:tls';
+import type { WaysConfig } from '../../contract/router.ts';
 import { userCertificate } from '../../engine/node-certificate.ts';
 import { ClientConnection, UpstreamError, type ConnectOptions } from '../../wire/client.ts';
 import { splice, type DetachedSocket } from '../../wire/forward.ts';
@@ -14,18 +15,6 @@ import { tunnelRequest } from '../../wire/frontend.ts';
 import { CLUSTER_NAME } from '../../wire/remote-tls.ts';
 import { isUnreachable } from '../servers/refusals.ts';
 import type { ServerAddress } from '../servers/servers.ts';
-
-export interface WaysConfig {
-  /** The key of routerAuthority(), if the servers accept its certificates. */
-  certificateKey?: string;
-  relay?: {
-    key: string;
-    /** The authorities of the routers' own certificates; null if they have no TLS. */
-    ca: string | null;
-    /** For each member, the router on its host. */
-    routers: Record<string, { host: string; port: number }>;
-  };
-}
 
 const WAYS = ['usual', 'port', 'certificate', 'relay'] as const;
 type Way = (typeof WAYS)[number];

@@ -1,6 +1,6 @@
 /** Answers the calls of common/api/calls/adoption.ts. */
+import { proxyHosts } from '../../../manifest/routers.ts';
 import { phaseOf } from '../../../decide/adoption/view.ts';
-import { routerHosts } from '../../../manifest/routers.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import { finishAdoption } from '../../adoption/finish.ts';
 import type { Handlers } from '../handler.ts';
@@ -10,7 +10,9 @@ export const ADOPTION_HANDLERS = {
     const { sight, since } = await keeper.source.look();
     const spec = view.cluster?.document.spec;
     const routersRun = Object.values(spec?.groups ?? {}).every((group) =>
-      routerHosts(spec!, group).every((host) => decider.router(group.name, host.name)?.ports),
+      proxyHosts(spec!, group, 'router').every(
+        (host) => decider.router(group.name, host.name)?.ports,
+      ),
     );
     return { state: sight.state, forMs: now() - since, routersRun };
   },

@@ -1,4 +1,5 @@
 /** Answers the calls of common/api/calls/top.ts. */
+import { parseProxyId } from '../../../contract/proxies.ts';
 import { addressOf } from '../../../decide/top/sessions.ts';
 import type { Inspector } from '../../../members/postgres/top/inspector.ts';
 import { signalProcess } from '../../../members/postgres/top/sessions.ts';
@@ -42,12 +43,12 @@ export const TOP_HANDLERS = {
       });
     const what = signal === 'end' ? 'ended the session' : 'canceled the statement';
     const where = isRouted
-      ? `through ${target.router.split('.')[1] ?? 'the router'} on ${agent.config.host}`
+      ? `through ${parseProxyId(target.router).shortName} on ${agent.config.host}`
       : `process ${target.pid} on ${target.member}`;
     agent.tell({
       level: 'info',
       kind: signal === 'end' ? 'session-ended' : 'statement-canceled',
-      group: isRouted ? target.router.split('.')[0]! : target.group,
+      group: isRouted ? parseProxyId(target.router).group : target.group,
       message: printable(
         `${what} of ${found.user} in ${found.database} from ${addressOf(found) ?? 'a Unix socket'}, ${where}`,
       ),

@@ -1,7 +1,7 @@
 /** What the clients of a group get at present. Pure. */
+import { proxiesOf, type ProxyStatus } from '../../../contract/proxies.ts';
 import type { GroupStatus, MemberStatus, RouterStatus } from '../../../model/api.ts';
 import type { Live } from '../../../model/live.ts';
-import { proxiesOf } from '../../../decide/cluster/routers.ts';
 import { isUnheard } from '../../../decide/cluster/health.ts';
 
 /**
@@ -17,7 +17,7 @@ export function routerState(
   return pid !== null && (error === null || group.state === 'down') ? 'up' : 'down';
 }
 
-export const failedRouters = (live: Pick<Live, 'status'>, group: GroupStatus): RouterStatus[] =>
+export const failedRouters = (live: Pick<Live, 'status'>, group: GroupStatus): ProxyStatus[] =>
   proxiesOf(group).filter((one) => routerState(live, group, one) === 'down');
 
 /** Whether the group has routers, and none of them accepts clients. */

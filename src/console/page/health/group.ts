@@ -1,4 +1,5 @@
 /** Puts a group's health into words: what is wrong, what still works, and what to do. Pure. */
+import { proxiesOf } from '../../../contract/proxies.ts';
 import type { GroupStatus, MemberStatus } from '../../../model/api.ts';
 import type { ChangeOfPrimary, Live } from '../../../model/live.ts';
 import type { Level } from '../common/marks.tsx';
@@ -14,7 +15,6 @@ import {
 } from './clients.ts';
 import { t } from './texts.ts';
 import { becauseOf, reason, type Reason, type ReasonCode } from '../../../model/health.ts';
-import { labelOf, proxiesOf } from '../../../decide/cluster/routers.ts';
 import { groupReasons } from '../../../decide/health/compat.ts';
 import { reasonWords } from './reasons.ts';
 import { lockVerdict } from '../views/activity/verdict.ts';
@@ -128,7 +128,7 @@ const RULES: Rules<Look> = {
   member: illMembers,
   router: ({ live, group }) => {
     const names = failedRouters(live, group).map((one) =>
-      one.name === undefined ? t().routerOn(one.host) : labelOf(one),
+      one.kind === 'router' ? t().routerOn(one.host) : one.label,
     );
     return names.length === 0
       ? null
@@ -183,7 +183,7 @@ const pathOf = ({ status }: Live, group: GroupStatus, name: string): string =>
   status.groups.length > 1 ? `${group.name}/${name}` : name;
 
 function routerLog(live: Live, group: GroupStatus): string {
-  return command(live, `logs ${pathOf(live, group, labelOf(failedRouters(live, group)[0]!))}`);
+  return command(live, `logs ${pathOf(live, group, failedRouters(live, group)[0]!.label)}`);
 }
 
 function primaryChanges({ live, group }: Look): Verdict | null {

@@ -1,4 +1,5 @@
 /** The clients of the routers. These are asked only while somebody looks. */
+import { proxiesOf } from '../../../contract/proxies.ts';
 import type { Cluster } from '../../../common/client/cluster.ts';
 import type { Clients } from '../../api/clients.ts';
 import { view } from '../route.ts';
@@ -17,8 +18,7 @@ export const clients = view('/api/clients', async ({ cluster }): Promise<Clients
 async function askRouters(cluster: Cluster): Promise<Clients> {
   const { groups } = await cluster.status(LIMITS);
   const asked = groups.flatMap(({ name: group, routers }) =>
-    routers.map(async ({ name, host }) => {
-      const router = name === undefined ? group : `${group}.${name}`;
+    proxiesOf({ name: group, routers }).map(async ({ id: router, name, host }) => {
       const answer = await cluster
         .callHost(host, 'GET /v1/router/clients', { router }, LIMITS)
         // The status says why a router or its host does not answer.

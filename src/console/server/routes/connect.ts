@@ -1,13 +1,10 @@
 /** The routes that tell an application how to connect. */
 import * as z from 'zod';
+import { behindEndpoint, NAMED_ENDPOINTS } from '../../../contract/proxies.ts';
 import { libpqTls } from '../../../common/client/access.ts';
 import { databasesOf, endpointConnection } from '../../../control/observe/uri.ts';
 import { chooseClientGroup } from '../../../decide/cluster/names.ts';
 import { serverTls } from '../../../engine/server-tls.ts';
-import type { GroupStatus } from '../../../model/api.ts';
-import type { Destination } from '../../../model/connection.ts';
-import type { RouterEndpoint } from '../../../model/spec.ts';
-import { PGBOUNCER, ROUTER_ENDPOINTS } from '../../../manifest/routers.ts';
 import { CA_FILE, type RolePassword, type Ways } from '../../api/connect.ts';
 import { name } from '../../api/requests.ts';
 import { passwordForOperator } from '../role-password.ts';
@@ -23,22 +20,16 @@ export const ways = route({
     const group =
       groups.find(({ sharding }) => sharding?.datanodes.some((one) => one === wanted)) ??
       chooseClientGroup(groups, wanted);
-    const {
-      roles = [],
-      databases = [],
-      settings = {},
-      router,
-      pgbouncer,
-    } = spec.groups[group.name] ?? {};
+    const groupSpec = spec.groups[group.name];
+    const { roles = [], databases = [], settings = {} } = groupSpec ?? {};
     const tls = serverTls(settings);
-    const routed = ROUTER_ENDPOINTS.filter((one) =>
-      group.routers.some(({ ports }) => ports[one] !== null),
-    );
-    const destination = (
-      endpoint: RouterEndpoint,
-      routers: GroupStatus['routers'],
-      hasOwnCertificate: boolean,
-    ): Destination => {
+    const endpoints = NAMED_ENDPOINTS.flatMap((named) => {
+      const { endpoint, routers = [], settings: proxy } = behindEndpoint(named, group, groupSpec);
+      if (endpoint === undefined) return [];
+      // Without proxies, clients connect to the members for `rw` and `ro`.
+      const isDirect = routers.length === 0 && (named === 'rw' || named === 'ro');
+      if (!isDirect && routers.every(({ ports }) => ports[endpoint] === null)) return [];
+      const hasOwnCertificate = proxy?.certificate !== undefined;
       const { hosts, parameters } = endpointConnection(
         endpoint,
         { ...group, routers },
@@ -53,8 +44,8 @@ export const ways = route({
           ca: routers.length > 0 && tls !== 'off' && !hasOwnCertificate ? CA_FILE : undefined,
         },
       );
-      return { hosts, parameters };
-    };
+      return { name: named, hosts, parameters };
+    });
     return {
       group: group.name,
       ca: cluster.authorities,
@@ -62,20 +53,7 @@ export const ways = route({
         name: role.name,
         databases: databasesOf(role.name, databases),
       })),
-      endpoints: [
-        ...(routed.length > 0 ? routed : (['rw', 'ro'] as const)).map((endpoint) => ({
-          name: endpoint,
-          ...destination(endpoint, group.routers, router?.certificate !== undefined),
-        })),
-        ...(group.pgbouncers === undefined
-          ? []
-          : [
-              {
-                name: PGBOUNCER,
-                ...destination('rw', group.pgbouncers, pgbouncer?.certificate !== undefined),
-              } as const,
-            ]),
-      ],
+      endpoints,
     };
   },
 });

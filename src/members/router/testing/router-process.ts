@@ -2,9 +2,9 @@
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { RouterConfig } from '../../../contract/router.ts';
 import { ROUTER } from '../../../manifest/defaults.ts';
 import type { Endpoint } from '../../../router/session/backends.ts';
-import type { RouterConfig } from '../../../router/router.ts';
 import { postgresAccount } from '../../../system/account.ts';
 import type { Companion } from '../../../system/companion.ts';
 import { TopologyFeed } from '../../../topology/feed.ts';
@@ -47,6 +47,7 @@ export async function openPlace(
 
 export const configFor = async (endpoint: Endpoint): Promise<RouterConfig> => ({
   ...ROUTER,
+  kind: 'router',
   group: 'main',
   account: ACCOUNT,
   endpoints: [{ endpoint, host: '127.0.0.1', port: await freePort() }],
