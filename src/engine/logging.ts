@@ -6,12 +6,12 @@
 import { basename, dirname } from 'node:path';
 import type { LogFormat, LogSettings } from '../model/spec.ts';
 import { ifMissing } from '../system/errors.ts';
-import { sleep } from '../system/lifecycle.ts';
 import type { OsUser } from '../system/os-user.ts';
 import { chown, open, stat } from '../system/paths/fs.ts';
 import { allPids, folderKey, runsProgram, sendSignal } from '../system/proc.ts';
 import { reach } from '../system/reach.ts';
 import { dropOldLogs, renameLog, rotateLog } from '../system/rotate.ts';
+import { until } from '../system/wait.ts';
 import { serverChildren } from './children.ts';
 import { needsCollector } from './settings.ts';
 
@@ -61,8 +61,7 @@ export async function collectorEnded(dataDir: string): Promise<void> {
   const isLeft = (pid: number): boolean =>
     runsProgram(pid, 'postgres') && folderKey(`/proc/${pid}/cwd`) === key;
   const left = allPids().filter(isLeft);
-  const end = performance.now() + COLLECTOR_ENDS_MS;
-  while (left.some(isLeft) && performance.now() < end) await sleep(5);
+  await until(() => !left.some(isLeft), COLLECTOR_ENDS_MS, 5);
 }
 
 /** @param server null for a member without a running PostgreSQL */
