@@ -1,4 +1,5 @@
-/** The reasons for which a group or a cluster is not healthy, or needs attention. */
+/** The reasons for which a group or a cluster is not healthy, or needs attention, and their handling. */
+import type { Runbook } from './runbooks.ts';
 import { described, map, object, text, word, type TypeOf } from './schema.ts';
 
 /** A `notice` leaves the state `healthy`. */
@@ -74,181 +75,249 @@ export function explainSilence(cause = ''): { why: string; advice: string } | un
 /** The end of a sentence that says that an agent does not answer. */
 export const becauseOf = (cause?: string): string => after(': ', explainSilence(cause)?.why ?? '');
 
-/** For each code its usual severity, and its message from the subject and the parameters. */
+export const NEEDS_PERSON = "pgorbit can't mend this by itself";
+export const RETRIES = 'pgorbit keeps trying';
+const SEE_STATUS = '`pgorbit status` shows the details';
+
+/** How long a reason lasts before its alert is sent, what pgorbit does, and what a person should do. */
+type Advice = [hold: 'brief' | 'usual' | 'long', action: string, advice: string];
+type Message = (subject: string, parameters: never) => string;
+
+/**
+ * A reason's usual severity, its runbook and its way of alerting, followed by its message.
+ *
+ * - `planned`: somebody has asked for this outage, so no alert is sent.
+ * - `outage`: the alert `group-down` is sent without the message, which may quote a query.
+ * - `quoted-outage`: that alert includes the message, which never has the error of a server.
+ * - `no-alert`: nothing is sent, unless another part of the status has an alert for the same cause.
+ * - `alert`: an alert with the reason's code and message is sent.
+ * - `host-alert`: the same, but the subject is a host, and the alert stays open while it is silent.
+ */
+type Row =
+  | [['down', Runbook | null, 'planned' | 'outage' | 'quoted-outage'], Message]
+  | [['degraded' | 'notice', Runbook | null, 'no-alert'], Message]
+  | [['degraded' | 'notice', Runbook, 'alert' | 'host-alert'], Message, Advice];
+
 export const REASONS = {
-  stopped: ['down', () => 'the cluster was stopped by `pgorbit down`'],
+  stopped: [['down', null, 'planned'], () => 'the cluster was stopped by `pgorbit down`'],
   'declared-lost': [
-    'down',
+    ['down', 'the-cluster-was-declared-lost', 'outage'],
     (successor, { at }: With<'at'>) =>
       `this cluster stays stopped: it was declared lost at ${at}, and the cluster ${successor} has taken its place`,
   ],
-  'group-creating': ['down', () => 'the group is still being created'],
-  'primary-creating': ['down', () => 'the first member is being created'],
-  upgrading: ['down', () => 'a major upgrade is in progress'],
+  'group-creating': [['down', null, 'planned'], () => 'the group is still being created'],
+  'primary-creating': [['down', null, 'planned'], () => 'the first member is being created'],
+  upgrading: [['down', null, 'planned'], () => 'a major upgrade is in progress'],
   'upgraded-data-away': [
-    'down',
+    ['down', 'no-writes', 'quoted-outage'],
     (name, { host }: With<'host'>) =>
       `only ${name} has the upgraded data, and the agent of ${host} does not report; if that host is lost, \`pgorbit upgrade --rollback --accept-loss\` returns to the old version`,
   ],
-  restoring: ['down', () => 'a restore is switching to the restored data'],
+  restoring: [['down', null, 'planned'], () => 'a restore is switching to the restored data'],
   'restore-incomplete': [
-    'down',
+    ['down', 'no-writes', 'quoted-outage'],
     () =>
       'a restore was not completed: run `pgorbit restore --in-place` again, or `pgorbit restore --undo`',
   ],
   electing: [
-    'down',
+    ['down', 'no-writes', 'outage'],
     (_, { term, detail }: With<'term' | 'detail'>) =>
       `a primary is being elected in term ${term}: ${detail}`,
   ],
   promoting: [
-    'down',
+    ['down', 'no-writes', 'quoted-outage'],
     (name, { term, failed }: With<'term' | 'failed'>) =>
       `${name} is being promoted in term ${term}${failed === '0' ? '' : `; ${failed === '1' ? 'one try has' : `${failed} tries have`} failed, as \`pgorbit events\` tells`}`,
   ],
-  'primary-stopped': ['down', (name) => `the primary ${name} is stopped on request`],
-  'primary-stalled': ['down', ofMember],
-  'writes-refused': ['down', ofMember],
+  'primary-stopped': [
+    ['down', null, 'planned'],
+    (name) => `the primary ${name} is stopped on request`,
+  ],
+  'primary-stalled': [['down', 'no-writes', 'quoted-outage'], ofMember],
+  'writes-refused': [['down', 'no-writes', 'quoted-outage'], ofMember],
   'primary-failed': [
-    'down',
+    ['down', 'no-writes', 'outage'],
     (name, { detail }: With<'detail'>) => `the primary ${name} does not accept writes: ${detail}`,
   ],
   'primary-unknown': [
-    'down',
+    ['down', 'no-writes', 'quoted-outage'],
     (name, where: With<'host' | 'agent' | 'follows'>) =>
       unknown(
         where.follows ? `${name}, which follows ${where.follows}` : `the primary ${name}`,
         where,
       ),
   ],
-  'no-successor': ['down', told],
+  'no-successor': [['down', 'no-writes', 'outage'], told],
   'no-quorum': [
-    'down',
+    ['down', 'no-writes', 'quoted-outage'],
     (name, { needed, voters, streaming }: With<'needed' | 'voters' | 'streaming'>) =>
       `no commit is acknowledged: ${name} waits for ${needed} of ${voters}, and ${streaming ? `${streaming} alone` : 'none'} ${streaming.includes(',') ? 'stream' : 'streams'}; reads still work`,
   ],
-  'handing-over': ['down', (peer) => `this site hands over to ${peer}`],
+  'handing-over': [['down', null, 'planned'], (peer) => `this site hands over to ${peer}`],
   'taking-over': [
-    'down',
+    ['down', null, 'planned'],
     () =>
       'this site is the primary one, and the group gets a primary as soon as a member has all that was handed over',
   ],
   'not-following': [
-    'down',
+    ['down', 'a-member-does-not-run', 'outage'],
     (name, { follows, state, error }: With<'follows' | 'state' | 'error'>) =>
       `${name}, which follows ${follows}, is ${state}${aside(error)}`,
   ],
-  'no-leader': ['down', told],
-  'certificate-invalid': ['down', told],
+  'no-leader': [['down', 'two-machines-are-lost', 'outage'], told],
+  'certificate-invalid': [['down', 'certificates-are-not-valid', 'outage'], told],
 
-  'manifest-changed': ['degraded', () => 'the manifest has just been changed'],
+  'manifest-changed': [['degraded', null, 'no-alert'], () => 'the manifest has just been changed'],
   'primary-unwatched': [
-    'degraded',
+    ['degraded', 'one-machine-is-lost', 'no-alert'],
     (name, { host }: With<'host'>) =>
       `the agent of ${host} does not report; its primary ${name} is still running: replicas stream from it`,
   ],
-  'member-stopped': ['degraded', (name) => `${name} is stopped on request`],
-  'member-unknown': ['degraded', unknown],
+  'member-stopped': [['degraded', null, 'no-alert'], (name) => `${name} is stopped on request`],
+  'member-unknown': [['degraded', 'one-machine-is-lost', 'no-alert'], unknown],
   'member-not-streaming': [
-    'degraded',
+    ['degraded', 'a-member-does-not-run', 'no-alert'],
     (name, { state, error }: With<'state' | 'error'>) => `${name} is ${state}${aside(error)}`,
   ],
-  'member-problem': ['degraded', ofMember],
+  'member-problem': [['degraded', null, 'no-alert'], ofMember],
   'member-not-voting': [
-    'degraded',
+    ['degraded', 'a-replica-is-behind', 'no-alert'],
     (name, { lagBytes }: With<'lagBytes'>) =>
       `${name} does not vote yet${lagBytes && `: it lacks ${lagBytes} bytes of WAL`}`,
   ],
   'member-leaving': [
-    'degraded',
+    ['degraded', null, 'no-alert'],
     (name, { awaits }: With<'awaits'>) =>
       `${name} is being removed${awaits && `, which waits for the agent of ${awaits} (if its machine is lost, run \`pgorbit host remove ${awaits} --force\`)`}`,
   ],
   'voters-changing': [
-    'degraded',
+    ['degraded', null, 'no-alert'],
     (_, { to }: With<'to'>) => `the voters change to ${to || 'none'}`,
   ],
-  'voters-unchosen': ['degraded', () => 'the voters are still being chosen'],
+  'voters-unchosen': [['degraded', null, 'no-alert'], () => 'the voters are still being chosen'],
   'router-unknown': [
-    'degraded',
+    ['degraded', 'one-machine-is-lost', 'no-alert'],
     (host, { name, agent }: With<'name' | 'agent'>) =>
       unknown(`${name || 'the router'} on ${host}`, { host, agent }),
   ],
   'router-closed': [
-    'degraded',
+    ['degraded', 'a-port-is-closed', 'host-alert'],
     (host, { name, error }: With<'name' | 'error'>) =>
       `${name || 'the router'} on ${host} accepts no clients${after(': ', error)}`,
+    ['long', RETRIES, SEE_STATUS],
   ],
   'archive-failing': [
-    'degraded',
+    ['degraded', 'archiving-fails', 'no-alert'],
     (to, { error }: With<'error'>) => `WAL is not archived${to && ` to ${to}`}: ${error}`,
   ],
-  'backup-problem': ['degraded', told],
-  'adoption-problem': ['degraded', told],
-  'name-problem': ['degraded', told],
-  'port-closed': ['degraded', told],
-  'peer-silent': ['degraded', (peer) => `${peer} does not answer`],
+  'backup-problem': [['degraded', 'a-backup-fails', 'no-alert'], told],
+  'adoption-problem': [['degraded', null, 'no-alert'], told],
+  'name-problem': [
+    ['degraded', 'a-port-is-closed', 'alert'],
+    told,
+    ['long', RETRIES, "correct the host's name in DNS or in /etc/hosts"],
+  ],
+  'port-closed': [['degraded', 'a-port-is-closed', 'alert'], told, ['long', RETRIES, SEE_STATUS]],
+  'peer-silent': [
+    ['degraded', 'the-other-site-does-not-answer', 'alert'],
+    (peer) => `${peer} does not answer`,
+    ['long', RETRIES, 'look at the other site, and at the network between them'],
+  ],
   'agent-silent': [
-    'degraded',
+    ['degraded', 'one-machine-is-lost', 'no-alert'],
     (host, { cause }: With<'cause'>) => `the agent of ${host} does not answer${becauseOf(cause)}`,
   ],
   'descriptors-used-up': [
-    'degraded',
+    ['degraded', 'a-port-is-closed', 'host-alert'],
     (host, { programs }: With<'programs'>) =>
       `on ${host}, the file descriptors of ${programs} are used up`,
+    [
+      'usual',
+      NEEDS_PERSON,
+      'end connections that nobody needs, or raise the limit (`LimitNOFILE`, `ulimit -n`)',
+    ],
   ],
-  other: ['degraded', told],
+  other: [['degraded', null, 'no-alert'], told],
 
-  paused: ['notice', (_, { since }: With<'since'>) => `the cluster is paused since ${since}`],
-  'change-stuck': ['notice', told],
-  'volume-full': ['notice', told],
+  paused: [
+    ['notice', null, 'no-alert'],
+    (_, { since }: With<'since'>) => `the cluster is paused since ${since}`,
+  ],
+  'change-stuck': [['notice', 'a-change-does-not-end', 'no-alert'], told],
+  'volume-full': [
+    ['notice', 'a-full-disk', 'alert'],
+    told,
+    ['brief', NEEDS_PERSON, 'free space on it, or run `pgorbit volume grow`'],
+  ],
   'sharing-lost': [
-    'notice',
+    ['notice', null, 'no-alert'],
     (name, { percent, cause }: With<'percent'> & { cause: SharingObstacle }) =>
       `${name} has ${percent} % of its data to itself, and is not recloned, because ${SHARING_OBSTACLES[cause]}`,
   ],
   'lock-waits': [
-    'notice',
+    ['notice', 'locks-and-old-transactions', 'no-alert'],
     (member, { sessions, seconds, ...holder }: With<'sessions' | 'seconds'> & Holder) =>
       `${sessions === '1' ? '1 session has' : `${sessions} sessions have`} waited up to ${seconds} s for a lock on ${member}${heldBy(holder)}; see \`pgorbit top\``,
   ],
   'consumer-waits': [
-    'notice',
+    ['notice', 'a-consumer-is-stuck', 'alert'],
     (slot, { members }: With<'members'>) =>
       `the consumer of the slot ${slot} gets no changes: it waits for ${members}, because a failover could otherwise lose what it has received`,
+    [
+      'long',
+      'pgorbit keeps the WAL up to max_slot_wal_keep_size',
+      'bring these members back, or remove them',
+    ],
   ],
   'certificate-expiring': [
-    'notice',
+    ['notice', 'a-certificate-expires', 'host-alert'],
     (host, { certificate, expires }: With<'certificate' | 'expires'>) =>
       `${certificate} on ${host} is valid only until ${expires}`,
+    [
+      'brief',
+      'pgorbit has not renewed it',
+      'run `pgorbit rotate certificates`, with `--ca` for the authority; replace a file of your own, and run `pgorbit reload`',
+    ],
   ],
   'certificate-refused': [
-    'notice',
+    ['notice', 'a-certificate-expires', 'host-alert'],
     (host, { why }: With<'why'>) =>
       `on ${host}, clients still get the former certificate, because ${why}`,
+    ['long', 'pgorbit keeps the former one', 'replace the files'],
   ],
   'link-cut': [
-    'notice',
+    ['notice', 'a-link-is-broken', 'host-alert'],
     (host, { other, via }: With<'other' | 'via'>) =>
       `the link between ${host} and ${other} is broken; their agents talk through ${via}, but their servers and routers can't reach each other`,
+    ['brief', 'pgorbit keeps the primary', 'mend the network between them'],
   ],
   'clock-differs': [
-    'notice',
+    ['notice', 'a-clock-is-wrong', 'host-alert'],
     (host, { seconds, others }: With<'seconds' | 'others'>) =>
       `the clock of ${host} is ${roughly(Math.abs(Number(seconds)))} ${Number(seconds) > 0 ? 'ahead of' : 'behind'} that of ${others}`,
+    ['long', NEEDS_PERSON, 'set the clock, and keep it synchronized by NTP'],
   ],
   'notify-failing': [
-    'notice',
+    ['notice', null, 'no-alert'],
     (host, { target, error }: With<'target' | 'error'>) =>
       `${host} can't notify ${target}: ${error}`,
   ],
   'credentials-known': [
-    'notice',
+    ['notice', 'one-machine-is-lost', 'no-alert'],
     (hosts) => `machines that have left as ${hosts} still know valid credentials`,
   ],
-} satisfies Record<string, [Severity, (subject: string, parameters: never) => string]>;
+} satisfies Record<string, Row>;
 
 export type ReasonCode = keyof typeof REASONS;
+
+type Handling = { runbook: Runbook | null; alerting: Row[0][2]; advice: Advice | undefined };
+
+/** Undefined for the code of a problem or an alert, and for a reason of a later release. */
+export function handlingOf(code: string): Handling | undefined {
+  if (!Object.hasOwn(REASONS, code)) return undefined;
+  const [[, runbook, alerting], , advice]: Row = REASONS[code as ReasonCode];
+  return { runbook, alerting, advice };
+}
 
 export const healthReason = object({
   code: described(word<ReasonCode>(), 'a later release may add codes'),
@@ -265,7 +334,7 @@ export function reason<Code extends ReasonCode>(
   ...about: Parameters<(typeof REASONS)[Code][1]>
 ): Reason {
   const [subject = '', parameters = {}] = about as [string?, Reason['parameters']?];
-  const [severity, words] = REASONS[code];
+  const [[severity], words] = REASONS[code];
   return { code, severity, subject, parameters, message: words(subject, parameters as never) };
 }
 

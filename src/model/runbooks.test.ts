@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { ALERTS } from '../monitoring/metrics/testing/shipped.ts';
+import { REASONS } from './health.ts';
 import { RUNBOOK_PAGE, RUNBOOKS, runbooksOf } from './runbooks.ts';
 
 const read = (path: string) => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
@@ -19,7 +20,7 @@ const codesIn = (path: string, from: string, to: string) =>
 
 test('the page has a section for each runbook, and no code has two', () => {
   expect(anchors).toEqual(expect.arrayContaining(Object.keys(RUNBOOKS)));
-  const codes = Object.values(RUNBOOKS).flat();
+  const codes = [...Object.values(RUNBOOKS).flat(), ...Object.keys(REASONS)];
   expect(new Set(codes).size).toBe(codes.length);
 });
 

@@ -54,7 +54,3 @@ export const primarySlots = object({
   /** The first `names` of this term. A former primary's slot of such a name is superseded. */
   inherited: texts,
 });
-
-/** The codes of the problems with slots. */
-export const SLOT_AT_RISK = 'slot-at-risk';
-export const SLOT_LOST = 'slot-lost';

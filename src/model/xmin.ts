@@ -10,9 +10,6 @@ export const xminHolder = object({
 });
 export type XminHolder = TypeOf<typeof xminHolder>;
 
-/** The code of the problem of a primary whose IDs are about to wrap around. */
-export const WRAPAROUND = 'wraparound';
-
 const KINDS = { slot: 'the slot', session: 'process', prepared: 'the prepared transaction' };
 
 export const describeHolder = ({ kind, name }: XminHolder): string =>

@@ -10,8 +10,8 @@ import type { GroupRecord } from '../../model/record.ts';
 import type { PageCheck } from '../../model/report.ts';
 import type { BackupSettings, RepositorySpec, SecretsDocument } from '../../model/spec.ts';
 import { engineOf } from '../../model/upgrade.ts';
-import { WRAPAROUND } from '../../model/xmin.ts';
 import { type ErrorReport, toReport } from '../../system/errors.ts';
+import type { ProblemCode } from '../../system/event-kinds.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
 import type { ScheduleOrders, ScheduleNews } from '../../jobs/backup/messages.ts';
@@ -221,7 +221,7 @@ export class BackupRunner {
       ({ name, state, reasons }) =>
         state === 'down' &&
         // A backup needs no transaction ID.
-        reasons?.[0]?.parameters['problem'] !== WRAPAROUND &&
+        reasons?.[0]?.parameters['problem'] !== ('wraparound' satisfies ProblemCode) &&
         (name === group || groupStatus?.sharding?.datanodes.includes(name)),
     );
     if (now - this.#seen.at > STALE_MS) held.push('backup', 'test', 'prune');

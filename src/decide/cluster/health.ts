@@ -4,13 +4,13 @@ import { onlyFollows } from '../adoption/view.ts';
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec, Role } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { PAGE_DAMAGED } from '../group/damage.ts';
-import { healthOf, type Reason } from '../../model/health.ts';
+import type { ProblemCode } from '../../system/event-kinds.ts';
+import { healthOf, type Reason, type ReasonCode } from '../../model/health.ts';
 import { clusterReasons, groupReasons } from '../health/compat.ts';
 import { memberLeaving, memberProblems } from '../health/reasons.ts';
-import { SLOT_LOST } from '../../model/slots.ts';
-import { WRAPAROUND } from '../../model/xmin.ts';
 import { archivesOf, hasSeveral, repositoriesOf } from '../../contract/repositories.ts';
+
+const TOLERATED: ProblemCode[] = ['page-damaged', 'slot-lost', 'wraparound'];
 
 /**
  * What must not hold up a change: it may be what mends the backups, the repair of a damaged page
@@ -19,8 +19,7 @@ import { archivesOf, hasSeveral, repositoriesOf } from '../../contract/repositor
 const isTolerated = ({ code, severity, parameters }: Reason, despiteProblems: boolean): boolean =>
   code === 'member-problem' || code === 'primary-stalled' || code === 'writes-refused'
     ? despiteProblems ||
-      (code !== 'writes-refused' &&
-        [PAGE_DAMAGED, SLOT_LOST, WRAPAROUND].includes(parameters['problem'] ?? ''))
+      (code !== 'writes-refused' && TOLERATED.some((problem) => problem === parameters['problem']))
     : severity === 'notice' || code === 'member-stopped' || code === 'backup-problem';
 
 /**
@@ -62,7 +61,7 @@ export function missing(
       ];
     const isWanted = ({ code, parameters }: Reason): boolean =>
       (code === 'archive-failing' && isSpared) ||
-      (parameters['problem'] === 'read-only' &&
+      (parameters['problem'] === ('read-only' satisfies ProblemCode) &&
         /^(?:on|[ty1])/i.test(wanted.settings['default_transaction_read_only'] ?? ''));
     return groupReasons(group).every((one) => isWanted(one) || isTolerated(one, despiteProblems))
       ? []
@@ -110,11 +109,11 @@ export const pendingLogins = ({ groups }: Pick<StatusDocument, 'groups'>): strin
     ),
   ]);
 
+const RECONNECTING = new Set<ReasonCode>(['member-not-streaming', 'no-quorum', 'archive-failing']);
+
 /** Whether a member or an archiver does not stream, as just after a start of the primary. */
 export const mayReconnect = ({ groups }: StatusDocument): boolean =>
-  groups
-    .flatMap((group) => groupReasons(group))
-    .some(({ code }) => ['member-not-streaming', 'no-quorum', 'archive-failing'].includes(code));
+  groups.flatMap((group) => groupReasons(group)).some(({ code }) => RECONNECTING.has(code));
 
 /** The state of the whole cluster, in a word. */
 export function overallState(status: StatusDocument): GroupStatus['state'] | 'not set up yet' {

@@ -6,8 +6,6 @@ import type { Context } from './context.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
 import type { MemberProblem, PageCheck } from '../../model/report.ts';
 
-export const PAGE_DAMAGED = 'page-damaged';
-
 export const isDamaged = ({ record }: Context, name: string): boolean =>
   record.members[name]?.damaged !== undefined;
 
@@ -29,7 +27,7 @@ export function noteCheck(context: Context, { member: name, page, time }: PageCh
   context.changeMember(name, { damaged: { page, since: member.damaged?.since ?? time } });
   context.tell({
     level: 'error',
-    kind: PAGE_DAMAGED,
+    kind: 'page-damaged',
     member: name,
     message: `${name} has a damaged page: ${page} (${cureOf(context.record, name)})`,
   });
@@ -82,7 +80,7 @@ export const damageProblems = (
     ? []
     : [
         {
-          code: PAGE_DAMAGED,
+          code: 'page-damaged',
           level: 'warning',
           message: `a page is damaged: ${found.page}`,
           hint: cureOf(record, name),

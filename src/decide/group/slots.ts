@@ -1,5 +1,4 @@
 /** Records the users' slots on the primary, and tells of those that a change of primary has lost. */
-import { SLOT_LOST } from '../../model/slots.ts';
 import { same } from '../../system/same.ts';
 import type { Context } from './context.ts';
 
@@ -21,7 +20,7 @@ export function recordSlots(context: Context): boolean {
   for (const name of isSameTerm ? [] : lost)
     context.tell({
       level: 'warning',
-      kind: SLOT_LOST,
+      kind: 'slot-lost',
       member: primary,
       message: `the new primary ${primary} lacks the replication slot ${name}: set up its consumer again`,
     });

@@ -4,7 +4,6 @@ import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 import { healthOf, reason, REASONS } from '../../model/health.ts';
 import { missing, overallState } from '../cluster/health.ts';
 import { groupStatus, memberStatus, statusDocument, twoMembers } from '../cluster/testing/specs.ts';
-import { PAGE_DAMAGED } from '../group/damage.ts';
 import { groupReasons } from './compat.ts';
 import { judged, memberProblems, stoppedMembers } from './reasons.ts';
 
@@ -13,7 +12,7 @@ const NAME = reason('name-problem', '', { detail: 'b' });
 it.each(['reasons.md', 'reasons.zh-CN.md'])('%s has every code with its severity', (page) => {
   const text = readFileSync(new URL(`../../../docs/reference/${page}`, import.meta.url), 'utf8');
   expect([...text.matchAll(/^\| `(.+?)` \| (\w+) /gm)].map((row) => row.slice(1))).toEqual(
-    Object.entries(REASONS).map(([code, [severity]]) => [code, severity]),
+    Object.entries(REASONS).map(([code, [[severity]]]) => [code, severity]),
   );
 });
 
@@ -42,7 +41,7 @@ const troubled = (code: MemberStatus['problems'][number]['code']): MemberStatus[
 ];
 
 it.each([
-  [PAGE_DAMAGED, false, [], 0],
+  ['page-damaged', false, [], 0],
   ['replay-paused', false, [], 1],
   ['replay-paused', true, [], 0],
   ['replay-paused', true, [NAME], 1],

@@ -5,23 +5,26 @@ import type { MemberProblem } from '../../model/report.ts';
 import { runbooksOf } from '../../model/runbooks.ts';
 import { clusterReasons, groupReasons } from './compat.ts';
 
-/** The lower, the more it matters. */
+/** The runbooks of a lower rank come first. */
 const RANK = { down: 0, primary: 1, degraded: 2, notice: 3 } as const;
 
 interface Ranked {
-  code: string;
+  code: Reason['code'] | MemberProblem['code'];
   rank: number;
 }
 
 const rankOf = ({ code, severity }: Reason): Ranked => ({ code, rank: RANK[severity] });
 
-/** A server that refuses every login, or hangs, does not have too many connections. */
-const isOwnTopic = ({ code, stops }: MemberProblem): boolean =>
+/**
+ * The runbook of `clients-refused` is about too many connections. It does not apply if the problem
+ * stops all logins or writes, because the server then hangs or refuses clients for another cause.
+ */
+const runbookApplies = ({ code, stops }: MemberProblem): boolean =>
   code !== 'clients-refused' || stops === undefined;
 
 function problemsOf({ state, primary, members }: GroupStatus): Ranked[] {
   return members.flatMap(({ name, problems }) =>
-    problems.filter(isOwnTopic).map(({ code, level, stops }) => {
+    problems.filter(runbookApplies).map(({ code, level, stops }) => {
       if (level === 'info') return { code, rank: RANK.notice };
       // A full disk is the likely cause of an outage, and other problems may be its effects.
       const isCause = code === 'disk-full' || stops !== undefined;
@@ -31,7 +34,7 @@ function problemsOf({ state, primary, members }: GroupStatus): Ranked[] {
   );
 }
 
-/** The one that matters most comes first. Among equals, a cause comes before its consequences. */
+/** The runbook that matters most comes first. Among equals, a cause comes before its consequences. */
 export function runbooksFor(status: StatusDocument): string[] {
   const { groups, agents } = status;
   const hasPrimary = (host: unknown): boolean =>
@@ -47,7 +50,9 @@ export function runbooksFor(status: StatusDocument): string[] {
     ...clusterReasons(status).map(ofCluster),
     ...groups.flatMap((group) => [...groupReasons(group).map(rankOf), ...problemsOf(group)]),
   ];
-  const cause = found.find(({ code }) => ['declared-lost', 'certificate-invalid'].includes(code));
+  const cause = found.find(
+    ({ code }) => code === 'declared-lost' || code === 'certificate-invalid',
+  );
   if (cause !== undefined) return runbooksOf([cause.code]);
   // After `pgorbit down` no agent runs, and nothing is lost. Otherwise the rest are consequences.
   if (found.some(({ code }) => code === 'no-leader'))

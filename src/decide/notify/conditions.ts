@@ -11,9 +11,15 @@ import type {
   ArchiveStatus,
   RepositoryStatus,
 } from '../../model/api.ts';
-import { explainSilence, type Reason, type ReasonCode } from '../../model/health.ts';
+import {
+  explainSilence,
+  handlingOf,
+  NEEDS_PERSON,
+  RETRIES,
+  type Reason,
+} from '../../model/health.ts';
 import type { Alert } from '../../model/notify.ts';
-import { SLOT_AT_RISK } from '../../model/slots.ts';
+import type { ProblemCode } from '../../system/event-kinds.ts';
 import { backupTroubles } from '../cluster/backups.ts';
 import { isUnheard, isUp } from '../cluster/health.ts';
 import { clusterReasons, groupReasons } from '../health/compat.ts';
@@ -30,9 +36,6 @@ export interface Condition {
 }
 
 const HOLD_MS = { brief: 5_000, host: 7_000, down: 10_000, usual: 15_000, long: 60_000 };
-const SEE_STATUS = '`pgorbit status` shows the details';
-const NEEDS_PERSON = "pgorbit can't mend this by itself";
-const RETRIES = 'pgorbit keeps trying';
 
 type Words = Pick<Alert, 'code' | 'summary' | 'action' | 'advice'> & Partial<Alert>;
 
@@ -101,37 +104,17 @@ function lostHost({ agents, groups }: StatusDocument, host: string): Condition {
   return { key: hostKey(host), source: hostKey(host), holdMs: HOLD_MS.host, alert };
 }
 
-/** The outages that somebody has asked for. */
-const PLANNED = new Set<ReasonCode>([
-  'stopped',
-  'group-creating',
-  'primary-creating',
-  'upgrading',
-  'restoring',
-  'primary-stopped',
-  'handing-over',
-  'taking-over',
-]);
-/** Those whose message never has the error of a server. */
-const QUOTABLE = new Set<ReasonCode>([
-  'no-quorum',
-  'primary-unknown',
-  'primary-stalled',
-  'writes-refused',
-  'promoting',
-  'restore-incomplete',
-  'upgraded-data-away',
-]);
-
 function outage(group: GroupStatus): Condition[] {
   const found = groupReasons(group).find(({ severity }) => severity === 'down');
-  if (found === undefined || PLANNED.has(found.code)) return [];
+  const alerting = found && handlingOf(found.code)?.alerting;
+  if (found === undefined || alerting === 'planned') return [];
   const { code, subject, message } = found;
-  const why = QUOTABLE.has(code)
-    ? message
-    : code === 'electing'
-      ? 'a primary is being elected'
-      : `${subject || 'its primary'} does not work`;
+  const why =
+    alerting === 'quoted-outage'
+      ? message
+      : code === 'electing'
+        ? 'a primary is being elected'
+        : `${subject || 'its primary'} does not work`;
   const stopped = group.members.flatMap((one) => (one.stoppedSince === undefined ? [] : one.name));
   const alert = firing({
     code: 'group-down',
@@ -148,65 +131,30 @@ function outage(group: GroupStatus): Condition[] {
   return [{ key: `down/${group.name}`, source: '', holdMs: HOLD_MS.down, alert }];
 }
 
-/** The reasons whose own message is sent. */
-const SENT: Partial<Record<ReasonCode, [holdMs: number, action: string, advice: string]>> = {
-  'volume-full': [HOLD_MS.brief, NEEDS_PERSON, 'free space on it, or run `pgorbit volume grow`'],
-  'certificate-expiring': [
-    HOLD_MS.brief,
-    'pgorbit has not renewed it',
-    'run `pgorbit rotate certificates`, with `--ca` for the authority; replace a file of your own, and run `pgorbit reload`',
-  ],
-  'certificate-refused': [HOLD_MS.long, 'pgorbit keeps the former one', 'replace the files'],
-  'clock-differs': [HOLD_MS.long, NEEDS_PERSON, 'set the clock, and keep it synchronized by NTP'],
-  'descriptors-used-up': [
-    HOLD_MS.usual,
-    NEEDS_PERSON,
-    'end connections that nobody needs, or raise the limit (`LimitNOFILE`, `ulimit -n`)',
-  ],
-  'consumer-waits': [
-    HOLD_MS.long,
-    'pgorbit keeps the WAL up to max_slot_wal_keep_size',
-    'bring these members back, or remove them',
-  ],
-  'peer-silent': [HOLD_MS.long, RETRIES, 'look at the other site, and at the network between them'],
-  'link-cut': [HOLD_MS.brief, 'pgorbit keeps the primary', 'mend the network between them'],
-  'name-problem': [HOLD_MS.long, RETRIES, "correct the host's name in DNS or in /etc/hosts"],
-  'port-closed': [HOLD_MS.long, RETRIES, SEE_STATUS],
-  'router-closed': [HOLD_MS.long, RETRIES, SEE_STATUS],
-};
-
+/** The alert with the code of a reason, if its row asks for one. */
 function ofReason(
   { code, subject, message, parameters }: Reason,
   group: string | null,
 ): Condition[] {
-  const sent = SENT[code];
+  const { alerting, advice: sent } = handlingOf(code) ?? {};
   // The cluster's own reasons have the other site, too.
   if (sent === undefined || (code === 'peer-silent' && group !== null)) return [];
-  const [holdMs, action, advice] = sent;
-  const isRouter = code === 'router-closed';
-  const summary = isRouter
-    ? `${parameters['name'] === PGBOUNCER ? 'PgBouncer' : 'a router'} on ${subject} accepts no clients`
-    : message;
-  const isOfHost =
-    isRouter ||
-    [
-      'certificate-expiring',
-      'certificate-refused',
-      'link-cut',
-      'clock-differs',
-      'descriptors-used-up',
-    ].includes(code);
+  const [hold, action, advice] = sent;
+  const summary =
+    code === 'router-closed'
+      ? `${parameters['name'] === PGBOUNCER ? 'PgBouncer' : 'a router'} on ${subject} accepts no clients`
+      : message;
   return [
     {
       key: [code, group, subject, parameters['certificate'] ?? parameters['other']].join('/'),
-      source: isOfHost ? hostKey(subject) : group === null ? '' : `group/${group}`,
-      holdMs,
+      source: alerting === 'host-alert' ? hostKey(subject) : group === null ? '' : `group/${group}`,
+      holdMs: HOLD_MS[hold],
       alert: firing({ code, group, subject, summary, action, advice }),
     },
   ];
 }
 
-const DISK_ACTIONS: Readonly<Record<string, string>> = {
+const DISK_ACTIONS: Partial<Record<ProblemCode, string>> = {
   'disk-low': 'pgorbit deletes no data to make room',
   'disk-full': 'pgorbit keeps the data, and replaces a full primary if a replica has room',
 };
@@ -231,7 +179,7 @@ function ofMember({ name: group, storage }: GroupStatus, member: MemberStatus): 
   const source = `member/${group}/${name}`;
   const found = problems.flatMap(({ code, level, slot, message, hint }): Condition[] => {
     const isDisk = Object.hasOwn(DISK_ACTIONS, code);
-    if (level !== 'warning' && !isDisk && code !== SLOT_AT_RISK) return [];
+    if (level !== 'warning' && !isDisk && code !== 'slot-at-risk') return [];
     if (code === 'disk-full' && storage === 'shared') return [];
     const alert = firing({
       code,

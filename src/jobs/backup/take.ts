@@ -3,7 +3,6 @@ import type { SystemFolder } from '../../backup/repository.ts';
 import type { Store } from '../../backup/store.ts';
 import { takeBackup, type TakeOptions } from '../../backup/take.ts';
 import { isAway, PATIENT, SqlSession } from '../../engine/sql.ts';
-import { PAGE_DAMAGED } from '../../decide/group/damage.ts';
 import { pageDamaged, pageInError, withRelation } from '../../engine/basebackup/damage.ts';
 import type { PageCheck } from '../../model/report.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
@@ -145,7 +144,7 @@ export async function serverNow(sql: SqlSession): Promise<Date> {
 }
 
 export const isDamaged = ({ problems }: MemberStatus): boolean =>
-  problems.some(({ code }) => code === PAGE_DAMAGED);
+  problems.some(({ code }) => code === 'page-damaged');
 
 /**
  * Returns the member to copy: the primary (`primary`), the soundest replica with the least lag

@@ -16,8 +16,6 @@ import type { Refusal } from './new-clients.ts';
 import type { ForeignSetting, InForce, Observation } from './observe.ts';
 import type { RefusedSettings } from '../../contract/member-files.ts';
 import { shownRule, shownSetting } from '../../model/conceal.ts';
-import { SLOT_AT_RISK } from '../../model/slots.ts';
-import { WRAPAROUND } from '../../model/xmin.ts';
 import { PARTIAL_COPY_OF } from '../../model/restore.ts';
 
 /** A problem without the time at which it was first found. */
@@ -259,7 +257,7 @@ export function compareProblems(
   // A slot that was at risk, and is lost now, is not resolved.
   const goesOn = (one: Finding, other: Finding): boolean =>
     isSame(one, other) ||
-    (one.code === WRAPAROUND && other.code === WRAPAROUND) ||
+    (one.code === 'wraparound' && other.code === 'wraparound') ||
     (one.slot !== undefined && one.slot === other.slot);
   const ended = before.filter((one) => !found.some((other) => goesOn(one, other)));
   return {
@@ -269,7 +267,7 @@ export function compareProblems(
         .filter((one) => known(one) === undefined)
         .map(({ level, code, message, hint }) => ({
           // Such a slot does not impair the group yet, but somebody has to act.
-          level: code === SLOT_AT_RISK ? ('warning' as const) : level,
+          level: code === 'slot-at-risk' ? ('warning' as const) : level,
           kind: code,
           message: `${message} (${hint})`,
         })),

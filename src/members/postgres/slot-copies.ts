@@ -1,6 +1,5 @@
 /** Helps a standby to get complete copies of its upstream's logical slots. */
 import { formatBytes } from '../../common/units.ts';
-import { SLOT_LOST } from '../../model/slots.ts';
 import type { Member } from './member.ts';
 import { dropSlot } from './slots.ts';
 import { isLeftOver } from './user-slots.ts';
@@ -45,7 +44,7 @@ export async function tendSlotCopies(member: Member): Promise<void> {
       if (orders.inheritedSlots?.includes(name) === false)
         member.tell({
           level: 'warning',
-          kind: SLOT_LOST,
+          kind: 'slot-lost',
           message: `${member.place.member}: dropped its former slot ${name}, which was ${formatBytes(lagBytes ?? 0)} behind, because the primary has a new slot of that name; the new one lacks the changes from before its creation, so its consumer needs a new copy of the data`,
         });
     }

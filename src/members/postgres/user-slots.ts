@@ -1,7 +1,7 @@
 /** Reads the users' replication slots on a member, and finds their problems. */
 import type { Goal } from '../../model/record.ts';
 import type { MemberProblem } from '../../model/report.ts';
-import { isUnusedLogical, SLOT_AT_RISK, SLOT_LOST, type UserSlot } from '../../model/slots.ts';
+import { isUnusedLogical, type UserSlot } from '../../model/slots.ts';
 
 /** `pgorbit backup archive` names its slots after the repository, and a base backup at random. */
 const OF_USERS = "slot_name !~ '^(pgorbit_|(backup|copy)_[0-9a-f]{12}$)' or slot_type = 'logical'";
@@ -70,14 +70,14 @@ export function slotProblems(
     if (one.lost) {
       const message = `the replication slot ${slot} is lost: PostgreSQL has invalidated it, and its consumer can't continue`;
       const hint = `run ${drop}, and set up the consumer again with a new copy of the data`;
-      return [{ code: SLOT_LOST, level: 'warning', slot, message, hint }];
+      return [{ code: 'slot-lost', level: 'warning', slot, message, hint }];
     }
     if (isLeftOver(one, seen.inRecovery)) {
       const message = `it still has the logical slot ${slot} from its time as the primary, which holds back WAL and vacuum`;
       const hint = `pgorbit drops it once the primary has that slot; otherwise switch back to this member to use it, or run ${drop}`;
       return [{ code: 'slot-left-over', level: 'info', slot, message, hint }];
     }
-    const wasAtRisk = before.some((found) => found.code === SLOT_AT_RISK && found.slot === slot);
+    const wasAtRisk = before.some((found) => found.code === 'slot-at-risk' && found.slot === slot);
     const isBehind = usedShare(one) >= (wasAtRisk ? AT_RISK.until : AT_RISK.from);
     if (!isBehind && seen.idleSlots?.includes(slot) !== true) {
       if (!seen.inRecovery || !isUnusedLogical(one)) return [];
@@ -88,6 +88,6 @@ export function slotProblems(
     const limit = isBehind ? 'max_slot_wal_keep_size' : 'idle_replication_slot_timeout';
     const message = `the replication slot ${slot} is approaching ${limit}, at which it will be lost`;
     const hint = `get its consumer going, or raise the limit with \`pgorbit set ${limit}=VALUE\`; if nobody needs the slot, run ${drop}`;
-    return [{ code: SLOT_AT_RISK, level: 'info', slot, message, hint }];
+    return [{ code: 'slot-at-risk', level: 'info', slot, message, hint }];
   });
 }

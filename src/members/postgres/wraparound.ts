@@ -1,6 +1,6 @@
 /** Finds out what holds back vacuum, and whether a primary nears the wraparound of its IDs. */
 import type { MemberProblem } from '../../model/report.ts';
-import { WRAPAROUND, describeHolder, type XminHolder } from '../../model/xmin.ts';
+import { describeHolder, type XminHolder } from '../../model/xmin.ts';
 import { printable } from '../../system/printable.ts';
 
 type Finding = Omit<MemberProblem, 'since'>;
@@ -88,7 +88,7 @@ export function wraparoundProblems(ages: Ages | null, holder: XminHolder | null)
       : 'run `vacuumdb --all` as a superuser';
   return [
     {
-      code: WRAPAROUND,
+      code: 'wraparound',
       level: 'warning',
       message:
         (hasStopped
