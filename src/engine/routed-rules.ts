@@ -3,6 +3,7 @@
  * the router's host in place of the client, so the routers need a way past these rules that no other
  * program on that host has (decision 037). Pure.
  */
+import { PROXY_KEYS } from '../contract/proxies.ts';
 import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
 import { serverTls } from './server-tls.ts';
 
@@ -17,8 +18,7 @@ export interface RoutedRules {
 }
 
 /** Whether routers or PgBouncers apply the group's rules to their clients. */
-export const hasProxy = ({ router, pgbouncer }: Pick<GroupSpec, 'router' | 'pgbouncer'>): boolean =>
-  router != null || pgbouncer !== undefined;
+export const hasProxy = (group: GroupSpec): boolean => PROXY_KEYS.some((key) => group[key] != null);
 
 /** The group whose rules the routers or coordinators in front of `group` apply. */
 const routerGroupOf = ({ groups }: ClusterSpec, group: GroupSpec): GroupSpec | undefined =>

@@ -175,10 +175,14 @@ const proxyPorts = (spec: ClusterSpec): ProxyPort[] =>
 export function usedPorts(spec: ClusterSpec, address: string): number[] {
   const hosts = Object.values(spec.hosts).filter((host) => host.address === address);
   const names = new Set(hosts.map((host) => host.name));
-  const members = Object.values(spec.groups).flatMap((group) => Object.values(group.members));
+  const members = Object.values(spec.groups).flatMap((group) => [
+    ...Object.values(group.members),
+    ...coordinatorsOf(group),
+  ]);
+  const others = proxyPorts(spec).filter(({ kind }) => kind !== 'coordinator');
   return [
     ...hosts.map(({ port }) => port),
-    ...[...members, ...proxyPorts(spec)].flatMap(({ host, port }) => (names.has(host) ? port : [])),
+    ...[...members, ...others].flatMap(({ host, port }) => (names.has(host) ? port : [])),
     ...monitoringPorts(spec).flatMap((one) => (one.address === address ? one.port : [])),
     ...hosts.map(({ consolePort }) => consolePort ?? null),
   ].filter((port) => port !== null);

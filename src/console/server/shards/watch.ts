@@ -1,4 +1,5 @@
 /** Answers what the view of shards asks, from servers that it asks as the monitoring account. */
+import { proxiesOf, type ProxyStatus } from '../../../contract/proxies.ts';
 import { SqlSession, type Sql } from '../../../engine/sql.ts';
 import type { Login } from '../../../common/client/access.ts';
 import type { GroupStatus } from '../../../model/api.ts';
@@ -39,7 +40,7 @@ export class ShardWatch {
       const connect = (name: string): Sql => new SqlSession({ ...target, database: name });
       return this.#probe([group, term, database], counterOf).hear(() => read(connect));
     };
-    const coordinators = Promise.all(gtm.routers.map((one) => this.#coordinator(cluster, one)));
+    const coordinators = Promise.all(proxiesOf(gtm).map((one) => this.#coordinator(cluster, one)));
     const listing = ask(gtm.name, null, databasesOf).then(({ value }) => {
       if (value !== null)
         this.#databases.set(
@@ -86,7 +87,7 @@ export class ShardWatch {
 
   async #coordinator(
     { login }: Sharded,
-    { name, host, address, ports, pid }: GroupStatus['routers'][number],
+    { label, address, ports, pid }: ProxyStatus,
   ): Promise<Coordinator> {
     const target = {
       ...login,
@@ -103,7 +104,7 @@ export class ShardWatch {
             ({ statements }) => statements,
           ).hear(() => within(new SqlSession(target), readCoordinator));
     return {
-      name: name ?? host,
+      name: label,
       error,
       clients: value?.clients ?? null,
       statementsPerSecond: rate,

@@ -1,5 +1,6 @@
 /** The picture of a sharded cluster: coordinators and the gtm above, the datanodes below. */
 import type { ComponentChildren, JSX } from 'preact';
+import { proxiesOf } from '../../../../contract/proxies.ts';
 import type { GroupStatus } from '../../../../model/api.ts';
 import { shareOf, type Datanode, type Shards } from '../../../api/shards.ts';
 import { RoleMark, roleName, StateMark, type Level } from '../../common/marks.tsx';
@@ -80,13 +81,13 @@ export function Nodes({ groups, gtm, shards }: NodesProps): JSX.Element {
   return (
     <>
       <ul class="nodes">
-        {gtm.routers.map(({ name, host, address, ports, pid, error }) => {
-          const own = shards?.coordinators.find((one) => one.name === (name ?? host));
+        {proxiesOf(gtm).map(({ label, host, address, ports, pid, error }) => {
+          const own = shards?.coordinators.find((one) => one.name === label);
           const rate = own?.statementsPerSecond;
           return (
             <Card
               role="coordinator"
-              name={name ?? host}
+              name={label}
               level={
                 silentHosts.value.includes(host)
                   ? 'unknown'

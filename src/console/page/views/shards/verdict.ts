@@ -1,4 +1,5 @@
 /** The sentence with which the view begins: the worst news, and the command that helps. Pure. */
+import { proxiesOf } from '../../../../contract/proxies.ts';
 import { isUnheard } from '../../../../decide/cluster/health.ts';
 import type { GroupStatus, StatusDocument } from '../../../../model/api.ts';
 import { shellCommand } from '../../../api/shell.ts';
@@ -32,18 +33,18 @@ export function verdictOf(
     const text = `${down.includes(gtm) ? t().gtmDownText : t().downText} ${down[0]!.reason}`;
     return { level: 'bad', head: t().down(list(down.map(({ name }) => name)), down.length), text };
   }
-  const unheard = gtm.routers.filter(({ host }) => isUnheard(status, host));
+  const unheard = proxiesOf(gtm).filter(({ host }) => isUnheard(status, host));
   const closed = failedRouters({ status }, gtm);
   if (closed.length > 0)
     return {
       level: closed.length === gtm.routers.length ? 'bad' : 'warn',
-      head: t().noCoordinator(list(closed.map(({ name, host }) => name ?? host))),
+      head: t().noCoordinator(list(closed.map(({ label }) => label))),
       text: closed[0]!.error?.message ?? gtm.reason,
     };
   if (unheard.length > 0)
     return {
       level: 'unknown',
-      head: t().unheard(list(unheard.map(({ name, host }) => name ?? host))),
+      head: t().unheard(list(unheard.map(({ label }) => label))),
       text: gtm.reason,
     };
   if (shards === null) return { level: 'work', head: t().asking };
