@@ -1,5 +1,6 @@
 import { readdirSync, readFileSync } from 'node:fs';
-import { expect, it } from 'vitest';
+import { basename } from 'node:path';
+import { describe, expect, it } from 'vitest';
 import { isOlder, RELEASE, requireRelease } from './release.ts';
 
 it('has the version of the package as its release', () => {
@@ -26,15 +27,52 @@ it('refuses while a host runs an older or an unknown release, and names those ho
   );
 });
 
-it('is the only folder that names releases', () => {
+describe('the past', () => {
   const src = new URL('../', import.meta.url);
-  const files = readdirSync(src, { recursive: true, encoding: 'utf8' }).filter(
-    (file) => /\.tsx?$/.test(file) && !/\.test\.|\btesting\b/.test(file),
-  );
+  const files = readdirSync(src, { recursive: true, encoding: 'utf8' })
+    .filter((file) => /\.(tsx?|sh)$/.test(file) && !/\.test\.|\btesting\b/.test(file))
+    .map((file) => ({ file, text: readFileSync(new URL(file, src), 'utf8') }));
+  const compat = files.filter(({ file }) => basename(file) === 'compat.ts');
+  const present = files.filter((one) => !one.file.startsWith('contract/') && !compat.includes(one));
   // Neither a part of an IP address, nor 0.0.4, which is the version of Prometheus's format.
-  const release = /(?<![\d.])0\.[1-9]\d*\.\d+(?!\.?\d)|\bFIRST_RELEASE\b/;
-  expect(RELEASE).toMatch(release);
-  const naming = files.filter((file) => release.test(readFileSync(new URL(file, src), 'utf8')));
-  expect(naming).toContain('contract/release.ts');
-  expect(naming.filter((file) => !file.startsWith('contract/'))).toEqual([]);
+  const NAMES_RELEASE = /(?<![\d.])0\.[1-9]\d*\.\d+(?!\.?\d)|\bFIRST_RELEASE\b/;
+  // "An earlier agent" is a process before a restart, and "an older version" one of PostgreSQL.
+  const TELLS_PAST =
+    /\b(?:(?:earlier|older|first) (?:releases?|pgorbit)|(?:earlier|older) versions? of pgorbit|of earlier versions|older (?:leading )?(?:agent|command|router|coordinator|supervisor|worker|document|report)s?)\b/i;
+
+  /** The comments of TypeScript, SQL and the shell, joined into one line. */
+  const commentsIn = (text: string): string =>
+    [...text.matchAll(/(?:^\s*(?:\*|--|#)|\/\*+|\/\/) (.*)/gm)].map(([, line]) => line).join(' ');
+
+  it('is named only in src/contract and in the files compat.ts', () => {
+    expect(RELEASE).toMatch(NAMES_RELEASE);
+    expect(present.length).toBeGreaterThan(compat.length);
+    const naming = present.filter(({ text }) => NAMES_RELEASE.test(text));
+    expect(naming.map(({ file }) => file)).toEqual([]);
+  });
+
+  it('is told by no other comment', () => {
+    expect(commentsIn('/**\n * Agents of an earlier\n * release send none.\n */')).toMatch(
+      TELLS_PAST,
+    );
+    const telling = present.flatMap(({ file, text }) => {
+      const [words] = TELLS_PAST.exec(commentsIn(text)) ?? [];
+      return words === undefined ? [] : `${file}: ${words}`;
+    });
+    expect(telling).toEqual([]);
+  });
+
+  it('says for each export of a compat.ts which earlier release needs it', () => {
+    const exported = compat.flatMap(({ file, text }) =>
+      [...text.matchAll(/^(\/\*\*(?:(?!\*\/)[^])*\*\/\n)?(export .*)/gm)].map(
+        ([, comment = '', line]) => ({ where: `${file}: ${line}`, words: commentsIn(comment) }),
+      ),
+    );
+    expect(exported).not.toEqual([]);
+    const unexplained = exported.filter(({ words }) => {
+      const [, release = RELEASE] = /^Needed [^.:]*?(\d+\.\d+\.\d+)/.exec(words) ?? [];
+      return !isOlder(release, RELEASE);
+    });
+    expect(unexplained.map(({ where }) => where)).toEqual([]);
+  });
 });

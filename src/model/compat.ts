@@ -64,3 +64,6 @@ export const operationsOf = ({ operations, adoption }: StatusDocument): readonly
 
 /** Needed for clusters of 0.1.0, which has recorded no build: where it has looked for PostgreSQL. */
 export const FIRST_LAYOUTS = ['debian', 'path'] as const;
+
+/** Needed for the event logs of 0.1.0: the kinds that no later release records. */
+export type FormerEventKind = 'leaving' | 'member-rebuild' | 'site-taken-back';

@@ -149,12 +149,12 @@ export const memberReport = object({
   step: textOrNull,
   /** The postmaster's process id; null if it does not run. */
   pid: numberOrNull,
-  /** Identifies that process, also across reboots. Absent in reports of earlier versions. */
+  /** Identifies that process, also across reboots. */
   process: orUndefined(text),
   /**
    * Whether the agent knows that the data of a stopped server have not gone back in time: in this
    * term, this agent process has read them for a promise or has shut the primary down. Absent for
-   * loggers, and in reports of earlier versions.
+   * loggers.
    */
   verified: optional(boolean),
   /** Whether the server accepts SQL. */
@@ -182,12 +182,9 @@ export const memberReport = object({
   oldest: textOrNull,
   /** How much WAL each of pgorbit's slots retains on this member: bytes by slot name. */
   retained: map(number),
-  /**
-   * The logical slots of a primary, and the copies of them on a standby. Absent for loggers, and in
-   * reports of earlier versions.
-   */
+  /** The logical slots of a primary, and the copies of them on a standby. Absent for loggers. */
   logicalSlots: optional(list(logicalSlot)),
-  /** Absent for loggers, while the server does not answer, and in reports of earlier versions. */
+  /** Absent for loggers, and while the server does not answer. */
   userSlots: optional(list(userSlot)),
   /** The slots in a primary's synchronized_standby_slots. Absent if there are none. */
   awaitedSlots: optional(texts),
@@ -222,7 +219,7 @@ export const memberReport = object({
    */
   reloads: optional(number),
   problems: list(memberProblem),
-  /** Absent while it is not known, and in reports of earlier versions. */
+  /** Absent while it is not known. */
   disk: orUndefined(diskReport),
   /** What this member has found when it last copied another one. */
   check: orUndefined(pageCheck),

@@ -126,7 +126,7 @@ function siteLines({ site }: StatusDocument, style: Style): string {
 const releasesOf = ({ agents }: StatusDocument): string[] =>
   [...new Set(agents.flatMap(({ release }) => release ?? []))].sort();
 
-/** Names the hosts that run an older release than another host or this command line. */
+/** Names the hosts whose release is behind that of another host or of this command line. */
 function releaseLines(status: StatusDocument, style: Style): string {
   const releases = releasesOf(status);
   const newest = releases.reduce((one, other) => (isOlder(one, other) ? other : one), RELEASE);

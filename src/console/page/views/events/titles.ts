@@ -1,8 +1,7 @@
 /** A short title for each kind of event. The agents' messages are in English. */
+import type { FormerEventKind } from '../../../../model/compat.ts';
 import type { EventKind } from '../../../../system/event-kinds.ts';
 
-/** The kinds that only earlier releases record. */
-type FormerKind = 'leaving' | 'member-rebuild' | 'site-taken-back';
 /** titledKind() gives these to the events of an undo. */
 type UndoKind = `undo-${'begun' | 'done' | 'failed'}`;
 /** A kind that reads well as it is, such as `branch-created`, needs no English title. */
@@ -216,7 +215,7 @@ export const TITLES: Readonly<Record<string, Titles>> = {
   'wal-gap': ['WAL 不连续'],
   'wal-lost': ['持有组内缺失的 WAL'],
   'wal-needed': ['选举需要它的 WAL'],
-} satisfies Record<EventKind | FormerKind | UndoKind, Titles>;
+} satisfies Record<EventKind | FormerEventKind | UndoKind, Titles>;
 
 /** A kind that a later release has added stands for itself. */
 const titlesOf = (kind: string): Titles => (Object.hasOwn(TITLES, kind) ? TITLES[kind]! : [kind]);
