@@ -199,6 +199,47 @@ groups:
       await expectData(then);
     });
 
+    test("a replay that outgrows its estimate is refused for the replica's disk", async () => {
+      await openCluster();
+      onTestFinished(() => cluster.destroy());
+      const { firstPort, folder } = cluster;
+      const disk = await SmallDisk.at(join(folder, 'replica-disk'), cluster);
+      await cluster.up(`cluster: test
+engine: { version: 18 }
+hosts: { h1: { address: 127.0.0.1, port: ${firstPort} } }
+groups:
+  main:
+    storage: local
+    backup: { to: ${folder}/backups }
+    settings: { shared_buffers: 16MB }
+    members:
+      n1: { role: primary, port: ${firstPort + 20} }
+      n2: { role: replica, port: ${firstPort + 21}, path: ${disk.path}/n2 }
+`);
+      await ask('create database model');
+      await cluster.must('sql', '--db', 'model', '-c', `create table big as ${rows(50_000)}`);
+      await backUp();
+      // Each copy takes 60 MB, and next to no WAL.
+      const copies = Array.from({ length: 14 }, (_, i) => `copy_${i}`);
+      for (const name of copies)
+        await ask(`create database ${name} template model strategy file_copy`);
+      const at = await note('target');
+      for (const name of copies) await ask(`drop database ${name}`);
+      await note('later');
+      const pids = await cluster.pids();
+      const free = async (): Promise<number> =>
+        (await cluster.group()).members.find(({ name }) => name === 'n2')!.diskFreeBytes!;
+      await expect
+        .poll(() => ask("select count(*) from notes where note = 'later'", 'n2'))
+        .toBe('1');
+      await disk.leave(750);
+      await expect.poll(free, { timeout: 30_000 }).toBeLessThan(800 * MB);
+      const { stderr } = await cluster.cli('restore', '--in-place', '--yes', '--at', at);
+      expect(stderr).toMatch(/the new copy does not fit: it needs \d+ MB on the disk of n2/);
+      await ask("insert into notes (note) values ('served')");
+      expect(await cluster.pids()).toEqual(pids);
+    });
+
     test('the parts of a sharded cluster add up', async () => {
       const random = seeded(SEED);
       const [source, runner] = [await TestCluster.open(), await TestCluster.open()];

@@ -67,7 +67,8 @@ export function mostWalKept(start: Lsn, checkpoints: readonly Checkpoint[], end:
 
 /**
  * Tables grow faster than a WAL with compressed images of pages. A restore for which even this is
- * too little is given up when its disk runs low (copy/room.ts).
+ * too little is given up when its disk runs low (copy/room.ts), or when its result does not fit on
+ * the disks of the other members.
  */
 const GROWTH_PER_WAL = 2;
 

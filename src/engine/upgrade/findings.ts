@@ -5,7 +5,7 @@ import { PgorbitError, type ErrorCode } from '../../system/errors.ts';
 import { firstOf } from '../../system/first-of.ts';
 import { describeMended } from '../builds/mended.ts';
 import { CARRIES_LOGICAL, type Database, type Slot, type Survey } from './survey.ts';
-import { movedWal, refusalOf, shortageOf } from '../../model/space.ts';
+import { movedWal, recloneNeeds, refusalOf, shortageOf } from '../../model/space.ts';
 import type { Room } from './job.ts';
 
 export interface Obstacle {
@@ -48,6 +48,7 @@ export function roomObstacles(survey: Survey, { copies, room }: Circumstances): 
   const needs = [
     { disk: room.disk, dataBytes: (copies ? survey.bytes : 0) + catalogs, walBytes: catalogs },
     ...movedWal(room.walDisk, catalogs),
+    ...room.followers.flatMap((one) => recloneNeeds(one, survey.bytes)),
   ];
   const shortage = shortageOf('upgrade', needs);
   if (shortage === null) return [];

@@ -4,7 +4,7 @@ import type { RestoreReport } from '../../model/restore.ts';
 import type { Account } from '../../model/spec.ts';
 import type { UpgradedData } from '../../model/upgrade.ts';
 import type { Engine } from '../find.ts';
-import type { Disk } from '../../model/space.ts';
+import type { Disk, MemberDisks } from '../../model/space.ts';
 
 export type Build = Pick<Engine, 'major' | 'version' | 'bin'>;
 
@@ -20,6 +20,8 @@ export interface Builds {
 export interface Room {
   disk: Disk;
   walDisk: Disk | undefined;
+  /** The members that copy the upgraded data, beside their old ones. */
+  followers: readonly MemberDisks[];
   hasAside: boolean;
 }
 

@@ -37,6 +37,7 @@ const when = (changes: Partial<Circumstances> = {}): Circumstances => ({
   room: {
     disk: { place: '/volume', freeBytes: GB, totalBytes: 20 * GB },
     walDisk: undefined,
+    followers: [],
     hasAside: false,
   },
   ...changes,
@@ -54,6 +55,17 @@ describe('the findings', () => {
       code: 'volume-full',
       message: expect.stringContaining('11520 MB on /volume'),
     });
+  });
+
+  it('ask for room for the copy of each replica, beside its old data', () => {
+    const withReplica = (freeBytes: number): Circumstances => {
+      const data = { place: 'the disk of n2', freeBytes, totalBytes: 40 * GB };
+      return when({ room: { ...when().room, followers: [{ data }] } });
+    };
+    expect(roomObstacles(survey(), withReplica(20 * GB))).toEqual([]);
+    expect(roomObstacles(survey(), withReplica(5 * GB))).toMatchObject([
+      { code: 'volume-full', text: expect.stringContaining('on the disk of n2') },
+    ]);
   });
 
   it('ask for room on the disk for WAL, which the old data go on using', () => {

@@ -6,6 +6,7 @@ import { isArchiveSlot } from '../../model/backups.ts';
 import type { MemberBase } from '../base.ts';
 import type { MemberEnvironment } from '../orders.ts';
 import { hasReplaced } from '../../model/restore.ts';
+import { recloneNeeds, requireRoom, withoutFollowers } from '../../model/space.ts';
 import { walRootOf } from '../../model/storage.ts';
 
 /** The engine and the system identifier of the data that a restore prepares. */
@@ -44,4 +45,25 @@ export async function preparationJob(
     secrets: environment.secrets,
     archiveSlots: ('slots' in orders.goal ? (orders.goal.slots ?? []) : []).filter(isArchiveSlot),
   };
+}
+
+/**
+ * Checks the other members' disks against the restored data, before these replace the present ones.
+ * Only the replay's own disk is watched meanwhile, and a replay can outgrow its estimate, as with
+ * CREATE DATABASE … STRATEGY FILE_COPY.
+ * @throws `volume-full`
+ */
+export async function requireRoomForCopies(
+  { storage, environment: { machine, account } }: MemberBase<MemberEnvironment>,
+  { dir, hasAside }: PreparationJob,
+  signal: AbortSignal,
+): Promise<void> {
+  if (storage.followerDisks().length === 0) return;
+  const folders = { dataDir: join(dir, 'data'), logs: [], asides: [] };
+  const { tables = 0 } = (await machine.diskUsage(account, folders, signal)) ?? {};
+  const followers = storage.followerDisks();
+  // This measurement is newer than the report of a member on the same disk.
+  const own = { disk: (await storage.restoreDisks()).disk, dataBytes: 0 };
+  const copies = followers.flatMap((one) => recloneNeeds(one, tables));
+  requireRoom('reclone', [own, ...copies], { hasAside, otherwise: withoutFollowers(followers) });
 }

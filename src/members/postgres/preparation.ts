@@ -16,7 +16,7 @@ import type { UpgradedData } from '../../model/upgrade.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
 import { same } from '../../system/same.ts';
 import { PREPARED } from '../storage/folders.ts';
-import { preparationJob, systemToPrepare } from './preparation-job.ts';
+import { preparationJob, requireRoomForCopies, systemToPrepare } from './preparation-job.ts';
 import type { Member } from './member.ts';
 import type { PreparationJob } from '../../jobs/restore/prepare.ts';
 import { refuseLaterWrites } from './rollback.ts';
@@ -238,6 +238,7 @@ export class Preparation {
     const made = await environment.machine.prepareRestore(job, attempt.aborter.signal, (news) =>
       this.#tell(attempt, news),
     );
+    if (source !== null) await requireRoomForCopies(this.#member, job, attempt.aborter.signal);
     const { backup, subscriptions, repository } = attempt.report.prepared ?? made;
     attempt.secrets = job.secrets;
     this.#tell(attempt, {

@@ -63,6 +63,7 @@ export async function upgradeInto(
     room: {
       ...(await storage.restoreDisks()),
       ...(room && { disk: room.disk }),
+      followers: source.rehearse === true ? [] : storage.followerDisks(),
       hasAside: hasReplaced(orders.record),
     },
     settings: orders.spec.settings,

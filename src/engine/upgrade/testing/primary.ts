@@ -141,6 +141,7 @@ export class TestPrimary {
         room: {
           disk: { place: 'the disk', freeBytes: 2 ** 40, totalBytes: 2 ** 40 },
           walDisk: undefined,
+          followers: [],
           hasAside: false,
         },
         rehearse: false,
