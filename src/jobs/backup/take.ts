@@ -135,7 +135,10 @@ export async function serverNow(sql: SqlSession): Promise<Date> {
       throw new PgorbitError(
         'host-unreachable',
         `the server has stopped or is out of reach (${toReport(cause).message})`,
-        { cause },
+        {
+          cause,
+          hint: 'see `pgorbit status`; a lock on a catalog of the database postgres has this effect, too',
+        },
       );
     });
   if (row === undefined)
