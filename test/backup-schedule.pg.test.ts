@@ -1,5 +1,5 @@
 /** A cluster that takes and prunes its backups by itself. */
-import { existsSync, readdirSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { leaseFile } from '../src/backup/lock.ts';
@@ -110,9 +110,10 @@ describe('a quorum group with a schedule', () => {
 
   test.each([
     // Here a job of the primary's agent finds it.
-    [['restore', '--in-place', '--yes'], 3],
-    [['backup', 'ls'], 0],
-  ])('takes a backup when %j has found a gap', async (command, code) => {
+    [['restore', '--in-place', '--yes'], 'missing', 3],
+    [['backup', 'ls'], 'missing', 0],
+    [['backup', 'verify'], 'empty', 3],
+  ])('takes a backup when %j has found a segment %s', async (command, damage, code) => {
     await up(`full: ${RARELY}`);
     for (let i = 0; i < 3; i += 1)
       await askMember(cluster, "select pg_create_restore_point('p'), pg_switch_wal()");
@@ -131,7 +132,7 @@ describe('a quorum group with a schedule', () => {
     await until(cluster, ({ running }) => running === null);
     const held = await leaseFile(inSystem('schedule.lock'), 'a job of another host');
     try {
-      rmSync(inSystem(`wal/${name}`));
+      (damage === 'missing' ? rmSync : truncateSync)(inSystem(`wal/${name}`));
       expect(await cluster.cli(...command)).toMatchObject({ code });
       if (code === 0) expect(await cluster.group()).toMatchObject({ restorable: false });
       else await until(cluster, (_, { restorable }) => restorable === false);
@@ -140,6 +141,7 @@ describe('a quorum group with a schedule', () => {
     }
     const { backups } = await taken;
     expect(backups.restorableFrom).toBe(backups.last!.stoppedAt);
+    expect(existsSync(inSystem(`damaged/${name}`))).toBe(damage === 'empty');
   });
 
   test('is degraded while a backup is overdue, which hinders no operation', async () => {

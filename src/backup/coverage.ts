@@ -11,6 +11,7 @@ import {
   readHorizon,
   readTimelines,
 } from './holdings.ts';
+import { readDamagedSegments } from './damaged-wal.ts';
 import { ifDamaged } from './info.ts';
 import { contains, usableAmong } from './prune.ts';
 import type { SystemFolder } from './repository.ts';
@@ -25,19 +26,33 @@ export interface Coverage {
   isUnsettled: boolean;
 }
 
-/** Judges by the names of the files, and reads no data. */
-export async function readCoverage(system: SystemFolder, isSharded: boolean): Promise<Coverage> {
+/**
+ * Judges by the names of the files, and reads no data.
+ * @param damaged the segments that count as missing; by default, the recorded ones
+ */
+export async function readCoverage(
+  system: SystemFolder,
+  isSharded: boolean,
+  damaged?: ReadonlySet<string>,
+): Promise<Coverage> {
   const { infos } = await readDescriptions(system);
   const incomplete = incompleteAmong(infos, await readDatanodes(system, infos));
   const usable = usableAmong(infos, incomplete).filter((info) => !isSharded || isWhole(info));
+  damaged ??= await readDamagedSegments(system);
   return {
     usable,
-    current: isSharded ? usable : await leadingToPresent(system, usable).catch(ifDamaged([])),
+    current: isSharded
+      ? usable
+      : await leadingToPresent(system, usable, damaged).catch(ifDamaged([])),
     isUnsettled: incomplete.has(infos.at(-1)?.label ?? ''),
   };
 }
 
-async function leadingToPresent(system: SystemFolder, infos: BackupInfo[]): Promise<BackupInfo[]> {
+async function leadingToPresent(
+  system: SystemFolder,
+  infos: BackupInfo[],
+  damaged: ReadonlySet<string>,
+): Promise<BackupInfo[]> {
   const { histories } = await readTimelines(system, infos);
   const present = histories.toSorted((a, b) => b.timeline - a.timeline)[0];
   const past = infos.filter((info) => present === undefined || contains(present, info));
@@ -51,9 +66,11 @@ async function leadingToPresent(system: SystemFolder, infos: BackupInfo[]): Prom
       continue;
     const chain = await chainOf(system, info).catch(ifDamaged(null));
     if (chain === null || chain.pruned) continue;
-    if (chain.missing.length === 0 && (await lostEnd(system, chain, complete)) === null)
-      return past.slice(i);
-    from = chain.end;
+    const broken = chain.segments.findLast(({ name }) => damaged.has(name));
+    if (broken !== undefined) from = broken.start;
+    else if (chain.missing.length > 0 || (await lostEnd(system, chain, complete)) !== null)
+      from = chain.end;
+    else return past.slice(i);
   }
   return [];
 }

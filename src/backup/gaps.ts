@@ -5,12 +5,15 @@
 import type { BackupInfo } from '../contract/backups.ts';
 
 /** The archive that has a gap. */
-export type Gap = Pick<BackupInfo, 'cluster' | 'group' | 'systemIdentifier'>;
+export interface Gap extends Pick<BackupInfo, 'cluster' | 'group' | 'systemIdentifier'> {
+  /** Set if the gap is a segment that exists, but is damaged. */
+  segment?: string | undefined;
+}
 
 const listeners = new Set<(gap: Gap) => void>();
 
-export function noteGap({ cluster, group, systemIdentifier }: Gap): void {
-  for (const listener of listeners) listener({ cluster, group, systemIdentifier });
+export function noteGap({ cluster, group, systemIdentifier, segment }: Gap): void {
+  for (const listener of listeners) listener({ cluster, group, systemIdentifier, segment });
 }
 
 /** @returns the function that stops the calls */
@@ -19,7 +22,7 @@ export function onGap(listener: (gap: Gap) => void): () => void {
   return () => void listeners.delete(listener);
 }
 
-/** Like onGap(), for one command or job: each archive is named once. */
+/** Like onGap(), for one command or job: each gap is named once. */
 export function onFirstGap(listener: (gap: Gap) => void): () => void {
   const named = new Set<string>();
   return onGap((gap) => {

@@ -243,6 +243,7 @@ async function checkArchive(
   const problems: StoredProblem[] = [];
   // Without the WAL that was written during the backup, a restored server can't become consistent.
   const own = new Set(info.wal.map(({ name }) => name));
+  let newest: string | undefined;
   for (const segment of chain.segments) {
     options.signal?.throwIfAborted();
     if (!segment.archived) continue;
@@ -255,13 +256,15 @@ async function checkArchive(
       if (!hasCode(error, 'backup-damaged')) throw error;
       return error.message;
     });
-    if (problem !== null)
-      problems.push({
-        path: system.path('wal', segment.name),
-        kind: own.has(segment.name) ? 'backup' : 'wal',
-        message: problem,
-      });
+    if (problem === null) continue;
+    if (!segment.partial) newest = segment.name;
+    problems.push({
+      path: system.path('wal', segment.name),
+      kind: own.has(segment.name) ? 'backup' : 'wal',
+      message: problem,
+    });
   }
+  if (newest !== undefined) noteGap({ ...info, segment: newest });
   return problems;
 }
 

@@ -88,6 +88,7 @@ export interface BackupRunnerOptions {
   announce: (what: Announced) => Announcement;
 }
 
+const MOST_SUSPECTS = 8;
 const TICK_MS = 1_000;
 /** After this long without a status, another host may be in charge, and by another manifest. */
 const STALE_MS = 15_000;
@@ -126,6 +127,7 @@ export class BackupRunner {
   #announced: Announcement | null = null;
   #wasOverdue = false;
   #looks = 0;
+  #suspects: string[] = [];
   /** Set if the process serves a repository that is no longer the wanted one. */
   #isSuperseded = false;
 
@@ -166,9 +168,11 @@ export class BackupRunner {
   /**
    * Has the archive read at once. Returns the function that tells whether that is done, or null if
    * this host does not watch the repository.
+   * @param suspect a segment whose content is to be checked
    */
-  lookAgain(): (() => boolean) | null {
+  lookAgain(suspect?: string): (() => boolean) | null {
     if (this.#wanted === null) return null;
+    if (suspect !== undefined) this.#suspects = [...this.#suspects, suspect].slice(-MOST_SUSPECTS);
     const looks = ++this.#looks;
     this.#bell.ring();
     return () => (this.#known?.looks ?? 0) >= looks;
@@ -242,6 +246,7 @@ export class BackupRunner {
       failures: this.#failures.get('backup')?.count ?? 0,
       exposedSince: this.#known?.exposedSince ?? null,
       looks: this.#looks,
+      suspects: this.#suspects,
     };
     if (this.#child === null) this.#launch(orders);
     else this.#child.send(orders);

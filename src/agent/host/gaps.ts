@@ -20,7 +20,7 @@ const POLL_MS = 100;
 /** Reads the group's repositories that this host archives to, and waits until the status agrees. */
 export async function lookAgain(
   agent: Needs<'view' | 'call'> & { services: Pick<Services, 'backups'> },
-  { group, systemIdentifier }: Omit<Gap, 'cluster'>,
+  { group, systemIdentifier, segment }: Omit<Gap, 'cluster'>,
   context: CallContext,
 ): Promise<void> {
   const record = agent.view.groups.get(group)?.record;
@@ -28,7 +28,7 @@ export async function lookAgain(
   await Promise.all(
     archiversOf(record).map(async ({ to }, index) => {
       const runner = agent.services.backups.runner(archiverId(group, index));
-      const hasLooked = runner?.lookAgain();
+      const hasLooked = runner?.lookAgain(segment);
       const isShown = async (): Promise<boolean> => {
         const { groups } = await agent.call('GET /v1/status', {}, context);
         const groupStatus = groups.find(({ name }) => name === group);
@@ -48,8 +48,8 @@ export function relayGaps(
   { signal }: Lifecycle,
 ): void {
   const name = 'POST /v1/backups/look';
-  const stop = onGap(({ group, systemIdentifier }) => {
-    const gap = { group, systemIdentifier };
+  const stop = onGap(({ group, systemIdentifier, segment }) => {
+    const gap = { group, systemIdentifier, segment };
     void Promise.allSettled(
       archivingHosts(agent.lastStatus()?.groups ?? [], gap.group).map(async (host) =>
         host === agent.config.host

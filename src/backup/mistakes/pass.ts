@@ -14,6 +14,7 @@ import type { SystemFolder } from '../repository.ts';
 import type { Search } from '../restore/locate.ts';
 import { sumOf } from '../sums.ts';
 import { loadCatalogs } from './catalogs/load.ts';
+import { noteGap } from '../gaps.ts';
 import { Follower, type Following } from './follower.ts';
 
 /** A backup, and the WAL that follows it without a gap. */
@@ -86,8 +87,10 @@ export async function readLeg(
     const { bytes, sum } = await next;
     next = fetch(i + 1);
     const { name, start } = segments[i]!;
-    if (sum !== undefined && sum !== sumOf(bytes))
+    if (sum !== undefined && sum !== sumOf(bytes)) {
+      noteGap({ ...info, segment: name });
       throw unreadable(`${system.path('wal', name)} was changed: its checksum does not match`);
+    }
     walker.trusts = sum !== undefined;
     for (
       let at = Number(walker.nextPage - start);

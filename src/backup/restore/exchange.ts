@@ -11,7 +11,7 @@ import { removeTree } from '../../system/files.ts';
 import { reach } from '../../system/reach.ts';
 import type { SegmentEdit } from '../../engine/tablespaces.ts';
 import type { OsUser } from '../../system/os-user.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
 import { PARTIAL } from '../archive/writer.ts';
 import type { SystemFolder } from '../repository.ts';
@@ -53,6 +53,8 @@ export interface ExchangeOptions {
   owner: OsUser | null;
   /** Called after each segment with the number of segments that were handed over so far. */
   onSegment: (count: number) => void;
+  /** Called with the name of each file that is damaged, also if the server never asks for it. */
+  onDamage?: ((name: string) => void) | undefined;
 }
 
 export class WalExchange {
@@ -162,6 +164,13 @@ export class WalExchange {
   }
 
   async #find(name: string): Promise<Buffer | null> {
+    return this.#read(name).catch((error: unknown) => {
+      if (hasCode(error, 'backup-damaged')) this.#options.onDamage?.(name);
+      throw error;
+    });
+  }
+
+  async #read(name: string): Promise<Buffer | null> {
     const { system } = this.#options;
     const earlier = this.#unfinished.get(name);
     if (earlier !== undefined) return earlier;

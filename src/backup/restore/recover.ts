@@ -78,6 +78,7 @@ export interface RecoverOptions extends Recovery {
   chain: Chain;
   /** Called with the number of replayed segments, and the approximate total. */
   onProgress: (done: number, total: number) => void;
+  onDamage?: (segment: string) => void;
   /** Ascending positions before the target. At each, the server is shut down while `work` runs. */
   pauses?: readonly { lsn: Lsn; work: () => Promise<void> }[];
 }
@@ -156,6 +157,7 @@ export async function recover(options: RecoverOptions): Promise<Recovered> {
         archived && !partial ? name : [],
       ),
       owner: user,
+      onDamage: options.onDamage,
       onSegment: (count) => options.onProgress(Math.min(count, total), total),
     });
     socketDir = await makeSocketDir(options);

@@ -1,4 +1,5 @@
 /** Restores a backup to a target: creates a data directory on which a server can be started. */
+import { noteGap } from '../gaps.ts';
 import { basename, join } from 'node:path';
 import { chmod, mkdir, rm } from '../../system/paths/fs.ts';
 import { verifyBackup } from '../../engine/basebackup/verify.ts';
@@ -183,6 +184,7 @@ export async function restoreData(options: RestoreOptions): Promise<Recovered> {
     exchangeDir: join(dir, 'restore'),
     chain,
     onProgress: (done, total) => onProgress({ step: 'replay', done, total }),
+    onDamage: (segment) => noteGap({ ...verdict.info, segment }),
     settle: async (connect) => {
       if (omission !== undefined)
         await inSession(connect('postgres'), (sql) => requireWhole(sql, omission));

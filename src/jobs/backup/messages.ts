@@ -53,6 +53,8 @@ export interface ScheduleOrders extends KnownCluster {
   exposedSince: number | null;
   /** Grows whenever the archive is to be read again. A survey says which number it has followed. */
   looks: number;
+  /** The last segments that commands have found damaged, in this repository or another. */
+  suspects: string[];
 }
 
 export type ScheduleNews =

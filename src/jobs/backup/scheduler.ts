@@ -5,6 +5,7 @@
  */
 import type { ScheduleNews, ScheduleOrders } from './messages.ts';
 import { readCoverage, type Coverage } from '../../backup/coverage.ts';
+import { reviewDamagedSegments } from '../../backup/damaged-wal.ts';
 import { ifDamaged } from '../../backup/info.ts';
 import { OfAnotherCluster, readOwner } from '../../backup/owner.ts';
 import { pruneBackups } from '../../backup/remove.ts';
@@ -132,7 +133,7 @@ export class Scheduler {
 
   /** Tells the agent what the repository has, and returns what is to be done now. */
   async #survey(system: SystemFolder, except: Job[]): Promise<Next> {
-    const { looks, document, group, repository, archiver } = this.#orders();
+    const { looks, suspects, document, group, repository, archiver } = this.#orders();
     const settings = repository.backup;
     const key = JSON.stringify([
       await system.labels(),
@@ -143,6 +144,7 @@ export class Scheduler {
       const coverage = await readCoverage(
         system,
         document.spec.groups[group]!.sharding !== undefined,
+        await reviewDamagedSegments(system, suspects),
       );
       const mayMend = coverage.isUnsettled || coverage.current.length === 0;
       const until = Date.now() + (mayMend ? LOOK_MS.bucket : REVIEW_MS);

@@ -64,6 +64,14 @@ export const look = call({
   summary:
     "Has the asked agent's host check at once whether the archives that it writes have a gap",
   callers: [...HOSTS, ...ADMINISTRATOR],
-  request: z.object({ group: name, systemIdentifier: z.string() }),
+  request: z.object({
+    group: name,
+    systemIdentifier: z.string(),
+    segment: z
+      .string()
+      .regex(/^[0-9A-F]{24}$/)
+      .optional()
+      .describe('a segment that seems to be damaged'),
+  }),
   answer: nothing,
 });
