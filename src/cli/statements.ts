@@ -1,5 +1,5 @@
 /** Finds the statements in a script for `pgorbit sql`. */
-import { withoutComments } from '../wire/sql-scanner.ts';
+import { tokenAt } from '../wire/sql-scanner.ts';
 
 /** PostgreSQL's scanner is loaded only here, because that takes longer than a statement given with -c. */
 export async function statementsOfScript(text: string): Promise<string[]> {
@@ -10,6 +10,7 @@ export async function statementsOfScript(text: string): Promise<string[]> {
 
 /** What only psql can run, if this is such a statement: a backslash command, or COPY with its data. */
 export function needsPsql(statement: string): string | null {
-  const text = withoutComments(statement).trimStart();
+  let text = statement.trimStart();
+  while (/^(?:--|\/\*)/.test(text)) text = text.slice(tokenAt(text, 0).end).trimStart();
   return /^\\\S*|^copy\s[^']*\sfrom\s+stdin\b/i.exec(text)?.[0] ?? null;
 }

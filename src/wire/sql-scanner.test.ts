@@ -8,6 +8,7 @@ it.each([
   ["'a''b' c", "'", "'a''b'", "a''b"],
   [String.raw`'a\' c'`, "'", String.raw`'a\'`, 'a\\'],
   [String.raw`E'a\'b' c`, "'", String.raw`E'a\'b'`, String.raw`a\'b`],
+  ["E'a' -- b\n'\\'c' 'd'", "'", "E'a' -- b\n'\\'c'", "a' -- b\n'\\'c"],
   [String.raw`U&'a\' c`, "'", String.raw`U&'a\'`, 'a\\'],
   ['"a""--" c', '"', '"a""--"', 'a""--'],
   ['$Ü$ $$ $ü$ $Ü$ c', "'", '$Ü$ $$ $ü$ $Ü$', ' $$ $ü$ '],

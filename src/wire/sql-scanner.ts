@@ -75,7 +75,18 @@ function endOfComment(text: string, from: number): number {
 function closingQuote(text: string, from: number, quote: string, hasEscapes: boolean): number {
   for (let at = from; at < text.length; at += 1) {
     if (hasEscapes && text[at] === '\\') at += 1;
-    else if (text[at] === quote && text[(at += 1)] !== quote) return at - 1;
+    else if (text[at] === quote && text[(at += 1)] !== quote) {
+      const next = hasEscapes ? continuationAt(text, at) : -1;
+      if (next < 0) return at - 1;
+      at = next;
+    }
   }
   return -1;
+}
+
+/** A string that follows on another line continues an escape string. Returns its quote, or -1. */
+function continuationAt(text: string, from: number): number {
+  let at = from;
+  while (text[at]! <= ' ' || text.startsWith('--', at)) at = tokenAt(text, at).end;
+  return text[at] === "'" && /[\n\r]/.test(text.slice(from, at)) ? at : -1;
 }

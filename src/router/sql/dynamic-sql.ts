@@ -22,6 +22,12 @@ function tokensOf(text: string): Token[] {
   const tokens: Token[] = [];
   for (let start = 0; start < text.length;) {
     const { word, end, content } = tokenAt(text, start);
+    // With standard_conforming_strings off, this quote may be in a string. It must not hide the rest.
+    if (word === '"' && content!.end === text.length) {
+      tokens.push({ word });
+      start = content!.start;
+      continue;
+    }
     if (content !== null) {
       const opening = text.slice(start, content.start);
       // Unicode escapes are not decoded. Their prefix stays visible, so that nothing relies on them.
@@ -39,13 +45,14 @@ function tokensOf(text: string): Token[] {
   return tokens;
 }
 
-/** The value of a string constant; null if it has other escapes than white space. */
+/** The value of a string constant; null if it has other escapes than white space, or is continued. */
 function valueOf(opening: string, content: string): string | null {
   if (opening[0] === '$') return content;
   const value = content.replaceAll("''", "'");
   if (opening.length !== 2) return value;
   const unescaped = value.replaceAll(/\\[nr]/g, '\n').replaceAll('\\t', ' ');
-  return unescaped.includes('\\') ? null : unescaped;
+  const isContinued = content.replaceAll("''", '').includes("'");
+  return isContinued || unescaped.includes('\\') ? null : unescaped;
 }
 
 export interface Unfolded {

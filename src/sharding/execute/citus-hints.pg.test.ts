@@ -19,6 +19,7 @@ const STATEMENTS = [
   'select * from spread tablesample system (50)',
   trigger('notify changed'),
   trigger('new.id := 1'),
+  trigger("new.n := length('--'); new./* key */id := 9"),
   'create rule r as on insert to plain do instead nothing; insert into plain values (9)',
   'create view v as table plain; delete from v',
   'alter table plain add number serial',

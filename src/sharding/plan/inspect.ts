@@ -265,7 +265,7 @@ function checkTarget(target: Relation, tables: Tables): void {
     if (distribution === null) continue;
     const key = distribution.column?.replaceAll(/\W/g, '.');
     const assignsKey = new RegExp(
-      String.raw`(?:;|\b(?:begin|then|else|loop))\s*new(?:\."?${key}"?)?\s*:?=|\binto\b[^;]*\bnew(?:\."?${key}\b|\b(?!\.))`,
+      String.raw`(?:;|\b(?:begin|then|else|loop))\s*new(?:\s*\.\s*"?${key}"?)?\s*:?=|\binto\b[^;]*\bnew(?:\s*\.\s*"?${key}\b|\b(?!\s*\.))`,
       'i',
     );
     for (const trigger of triggers) {
