@@ -19,16 +19,20 @@ export const pathOf = (command: Commander): string[] => [
   command.name(),
 ];
 
-/** The second spelling of a subcommand, which every group of commands accepts. */
-const LONG_SPELLINGS: Readonly<Record<string, string>> = { ls: 'list', rm: 'remove' };
+/** The other spelling of a command, which every group of commands accepts. */
+const SPELLINGS: ReadonlyMap<string, string> = new Map([
+  ['ls', 'list'],
+  ['rm', 'remove'],
+  ['remove', 'rm'],
+]);
 
-const withoutLongSpelling = (command: Commander, text: string): string =>
-  text.replace(`|${LONG_SPELLINGS[command.name()]}`, '');
+const withOneSpelling = (command: Commander, text: string): string =>
+  text.replace(`|${SPELLINGS.get(command.name())}`, '');
 
 /** The configuration of commander's help, which would show an alias as `ls|list`. */
 export const HELP: Partial<Help> = {
-  subcommandTerm: (command) => withoutLongSpelling(command, new Help().subcommandTerm(command)),
-  commandUsage: (command) => withoutLongSpelling(command, new Help().commandUsage(command)),
+  subcommandTerm: (command) => withOneSpelling(command, new Help().subcommandTerm(command)),
+  commandUsage: (command) => withOneSpelling(command, new Help().commandUsage(command)),
 };
 
 export class Command extends Commander {
@@ -66,8 +70,12 @@ export class Command extends Commander {
     const help = this.createHelp();
     const known =
       kind === 'command'
-        ? help.visibleCommands(this).map((sub) => sub.name())
-        : help.visibleOptions(this).flatMap(({ long }) => long ?? []);
+        ? help
+            .visibleCommands(this)
+            .flatMap((sub) => [sub.name(), SPELLINGS.get(sub.name()) ?? []].flat())
+        : help
+            .visibleOptions(this)
+            .flatMap(({ long }) => (long === '--db' ? [long, '--database'] : (long ?? [])));
     const [path, meant] = [pathOf(this).join(' '), meantBy(word, known)];
     throw new PgorbitError('usage', message.replace('error: ', ''), {
       hint:
@@ -80,7 +88,11 @@ export class Command extends Commander {
   sub(name: string, summary: string): Command {
     const sentence = `${summary.charAt(0).toUpperCase()}${summary.slice(1)}.`;
     const command = this.command(name).summary(summary).description(sentence);
-    return name in LONG_SPELLINGS ? command.alias(LONG_SPELLINGS[name]!) : command;
+    return SPELLINGS.has(name) ? command.alias(SPELLINGS.get(name)!) : command;
+  }
+
+  isCalled(word: string): boolean {
+    return word === this.name() || this.aliases().includes(word);
   }
 
   /** Adds examples to the help text, one on each line. */

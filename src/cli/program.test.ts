@@ -107,6 +107,12 @@ describe('the command line', () => {
     },
   );
 
+  it('takes `remove` also as `rm`', async () => {
+    const help = await pgorbit('remove', '--help');
+    expect(help.out).toMatch('Usage: pgorbit remove [options] <member...>');
+    expect(await pgorbit('rm', '--help')).toEqual(help);
+  });
+
   it('takes --from of `add standby` as its group', async () => {
     const { code, err } = await pgorbit('add', 'standby', '--from', 'a', '--group', 'b');
     expect(code).toBe(2);
@@ -117,6 +123,8 @@ describe('the command line', () => {
     ['statsu', 'did you mean `pgorbit status`?'],
     ['switch', 'did you mean `pgorbit switchover`?'],
     ['branch delete', 'did you mean `pgorbit branch rm`?'],
+    ['host remov', 'did you mean `pgorbit host remove`?'],
+    ['uri --databas x', 'did you mean `pgorbit uri --database`?'],
     ['uri --membr=n1', 'did you mean `pgorbit uri --member`?'],
     ['uri --dbname x', 'did you mean `pgorbit uri --db`?'],
     ['failover', '`pgorbit switchover` replaces'],

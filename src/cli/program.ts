@@ -109,7 +109,7 @@ async function buildProgram(
       .sub(entry.name, entry.summary)
       .helpGroup(entry.group)
       .definedIn(entry.load);
-    if (entry.name === wanted) await command.load();
+    if (command.isCalled(wanted ?? '')) await command.load();
   }
   // The commands have inherited the first `help`, which has no heading of its own.
   program.addHelpCommand(help().helpGroup('This machine:'));

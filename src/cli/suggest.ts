@@ -15,7 +15,7 @@ const TASKS: readonly (readonly [words: string, hint: string])[] = [
     'user users role roles createuser database databases db createdb',
     '`pgorbit add database NAME` creates a database with its role, and the manifest has `roles` and `databases`',
   ],
-  ['rm delete drop', '`pgorbit remove` removes a member, and `pgorbit destroy` the whole cluster'],
+  ['delete drop', '`pgorbit remove` removes a member, and `pgorbit destroy` the whole cluster'],
   ['list ls ps info members topology', '`pgorbit status` lists the members'],
   ['config settings show get show-config edit-config', '`pgorbit set` lists and changes settings'],
   ['connect dsn url', '`pgorbit psql` connects, and `pgorbit uri` prints a connection string'],

@@ -128,7 +128,7 @@ function formerNames(commands: readonly Commander[]): string {
     ['command', 'also accepted', 'name'],
     // The page names the spellings that all commands share in a sentence.
     rows
-      .filter(([, , name]) => !['ls', 'rm', '--db'].includes(name!))
+      .filter(([, , name]) => !['ls', 'rm', 'remove', '--db'].includes(name!))
       .map((cells) => cells.map((cell) => `\`${cell}\``)),
   );
 }

@@ -19,7 +19,8 @@ export async function answerShell(
 ): Promise<string> {
   const { before, current } = splitLine(line);
   const typed = before.slice(1);
-  for (const sub of program.commands as Command[]) if (typed.includes(sub.name())) await sub.load();
+  for (const sub of program.commands as Command[])
+    if (typed.some((word) => sub.isCalled(word))) await sub.load();
   const { listed, words = [], kinds, files, prefix, given } = expectedAt(program, typed, current);
   if (files) return 'files\n';
   const names = kinds === undefined ? [] : await namesOrNone(context, kinds, given);
