@@ -256,7 +256,7 @@ export function explainStore(error: unknown, file: string): unknown {
   const message = (error as Error).message;
   if (code === 'ENOSPC' || code === 'EDQUOT') {
     return new PgorbitError('volume-full', `there is no room left for ${file}`, {
-      hint: `make room there (\`pgorbit backup rm --keep N\` drops old backups), and try again; see \`df ${dirname(file)}\``,
+      hint: `make room there (\`pgorbit backup rm --keep N --repo REPOSITORY\` drops old backups), and try again; see \`df ${dirname(file)}\``,
       cause: error,
     });
   }

@@ -168,7 +168,7 @@ function full({ where }: Place): ErrorReport {
   return {
     code: 'volume-full',
     message: `there is no room left for ${where}`,
-    hint: 'make room there, or raise the quota (`pgorbit backup rm --keep N` drops old backups), and try again',
+    hint: 'make room there, or raise the quota (`pgorbit backup rm --keep N --repo REPOSITORY` drops old backups), and try again',
   };
 }
 

@@ -24,7 +24,7 @@ export function spaceWarning(
   return {
     state: 'warn',
     found: `${folder} has only ${formatBytes(freeBytes)} free`,
-    mend: 'enlarge its disk, or remove old backups with `pgorbit backup rm --keep N`',
+    mend: 'enlarge its disk, or remove old backups with `pgorbit backup rm --keep N --repo REPOSITORY`',
   };
 }
 
