@@ -16,7 +16,7 @@ it.each([
   ['$$open', "'", '$$open', 'open'],
   ["-- it's\nx", '', "-- it's", null],
   ['/* a /* b */ c */ d', '', '/* a /* b */ c */', null],
-  ['/*/ open', '', '/*/ open', null],
+  ['/*/ open', '/*', '/*/ open', null],
 ])('reads the first token of %j', (text, word, whole, inside) => {
   const { content, end, ...token } = tokenAt(text, 0);
   expect([token.word, text.slice(0, end)]).toEqual([word, whole]);

@@ -8,7 +8,8 @@
 export interface Scanned {
   /**
    * The token in lower case. It is `'` for a string constant of any form, `"` for a quoted
-   * identifier, and empty for white space and comments.
+   * identifier, and empty for white space and comments. A comment that is never closed is an
+   * error, and has the word `/*`.
    */
   word: string;
   end: number;
@@ -26,7 +27,7 @@ export function tokenAt(text: string, start: number): Scanned {
   const end = TOKEN.lastIndex;
   if (text[start]! <= ' ' || text.startsWith('--', start)) return { word: '', end, content: null };
   const found = text.slice(start, end);
-  if (found === '/*') return { word: '', end: endOfComment(text, end), content: null };
+  if (found === '/*') return commentFrom(text, end);
   const last = text[end - 1]!;
   const isDollarQuote = last === '$' && found.length > 1 && found[0] === '$';
   if (!isDollarQuote && last !== "'" && last !== '"')
@@ -61,14 +62,14 @@ export function withoutComments(text: string, depth = 0): string {
   return result;
 }
 
-function endOfComment(text: string, from: number): number {
-  let at = from;
-  for (let depth = 1; depth > 0 && at < text.length;) {
-    const change = Number(text.startsWith('/*', at)) - Number(text.startsWith('*/', at));
+function commentFrom(text: string, from: number): Scanned {
+  let [end, depth] = [from, 1];
+  while (depth > 0 && end < text.length) {
+    const change = Number(text.startsWith('/*', end)) - Number(text.startsWith('*/', end));
     depth += change;
-    at += change === 0 ? 1 : 2;
+    end += change === 0 ? 1 : 2;
   }
-  return at;
+  return { word: depth === 0 ? '' : '/*', end, content: null };
 }
 
 /** Returns -1 if the quote is never closed. */

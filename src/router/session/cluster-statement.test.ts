@@ -29,6 +29,7 @@ it.each([
   ['alter system dma force purge logs before 7', '0A000'],
   ["alter system dma add follower 'n2' or else", '42601'],
   ['alter system dma leader', '42601'],
+  ["alter system dma change leader to 'n2' /* never closed", '42601'],
 ])('refuses %j', (statement, state) => {
   expect(() => operationOf(statement)).toThrow(expect.objectContaining({ state }));
 });
