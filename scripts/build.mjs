@@ -176,11 +176,14 @@ function hashOfPrograms() {
 }
 
 try {
-  const files = await Promise.all([
+  const bundles = [
     bundleCommandLine(),
     ...Object.entries(PROGRAMS).map(([name, main]) => bundle(name, { main })),
     bundlePage(),
-  ]);
+  ];
+  // After a failure, the new directory can be removed only when no bundle writes to it any more.
+  await Promise.allSettled(bundles);
+  const files = await Promise.all(bundles);
   writeFileSync(`${fresh}/THIRD-PARTY-LICENSES`, licenses(files.flat()).join('\n'));
   const wasm = new URL('libpg-query.wasm', import.meta.resolve('libpg-query'));
   copyFileSync(wasm, `${fresh}/libpg-query.wasm`);
