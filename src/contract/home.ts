@@ -15,7 +15,6 @@ import {
   textOrNull,
   texts,
   word,
-  type TypeOf,
 } from '../model/schema.ts';
 import { detachment } from '../model/report.ts';
 import { clusterSpec, secretsDocument } from '../model/spec.ts';
@@ -168,7 +167,6 @@ export const APPLIED_FILE = format({
 export type AppliedFile = Decoded<typeof APPLIED_FILE>;
 
 const madeImage = object({ path: text, file: text, size: number, fs: oneOf('btrfs', 'xfs') });
-export type MadeImage = TypeOf<typeof madeImage>;
 
 /** admin/made.json, which is written before the images and folders are created. */
 export const MADE_FILE = format({

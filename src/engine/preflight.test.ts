@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import type { Engine } from './find.ts';
 import { checkBeforeStart } from './preflight.ts';
-import { childrenOf, isZombie } from '../system/proc.ts';
+import { childrenOf, readOfProcess } from '../system/proc.ts';
 import { temporaryFolder } from '../system/testing/fixtures.ts';
 
 let dir: string;
@@ -49,7 +49,7 @@ async function makeZombie(): Promise<number> {
   const [child] = childrenOf(pid);
   if (child === undefined) throw new Error('the shell started no child');
   process.kill(child, 'SIGKILL');
-  await expect.poll(() => isZombie(child)).toBe(true);
+  await expect.poll(() => readOfProcess(child, 'status')).toMatch(/^State:\s+Z/m);
   return child;
 }
 

@@ -1,8 +1,9 @@
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { createLog, type Log, type LogLevel, scrub, silentLog } from './log.ts';
+import { createLog, type Log, type LogLevel, scrub } from './log.ts';
 import { temporaryFolder } from './testing/fixtures.ts';
+import { silentLog } from './testing/silent-log.ts';
 
 function logTo(level?: LogLevel): { log: Log; lines(): Record<string, unknown>[]; text(): string } {
   const dir = temporaryFolder();

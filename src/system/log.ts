@@ -53,11 +53,6 @@ export function createLog(
   return logger;
 }
 
-/** A Log that writes nothing. */
-export function silentLog(): Log {
-  return pino({ level: 'silent' });
-}
-
 // A value in a connection string may be quoted and contain backslash escapes, which JSON doubles.
 // An unescaped double quote ends the JSON string.
 const CONNINFO_PASSWORD = /(password\s*=\s*)('(?:[^'"\\]|\\\\[^"]|\\.)*'?|[^\s'"\\&,;]+)/gi;

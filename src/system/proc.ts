@@ -65,11 +65,6 @@ function statOf(pid: number): Stat | null {
 const lives = (stat: Stat | null): stat is Stat =>
   stat !== null && stat.state !== 'Z' && stat.state !== 'X';
 
-/** Whether the process has exited, but its parent has not waited for it yet. */
-export function isZombie(pid: number): boolean {
-  return statOf(pid)?.state === 'Z';
-}
-
 /** The identity of a running process, or null. */
 export function identify(pid: number): ProcessId | null {
   const stat = statOf(pid);

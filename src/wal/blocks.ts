@@ -39,7 +39,6 @@ const ID_DATA_SHORT = 255;
 
 const FORK_MASK = 0x0f;
 const HAS_IMAGE = 0x10;
-const WILL_INIT = 0x40;
 const SAME_RELATION = 0x80;
 
 const IMAGE_HAS_HOLE = 0x01;
@@ -57,8 +56,6 @@ export class BlockPart implements BlockRef {
   /** The offset of its image, which its data follow, from the end of the record's headers. */
   at = 0;
   imageLength = 0;
-  /** Whether the record begins the page anew. */
-  willInit = false;
   /** bimg_info. */
   imageFlags = 0;
   /** Where unused space was left out of the image. */
@@ -102,7 +99,6 @@ export class RecordLayout {
         const flags = view.getUint8(at);
         part.id = id;
         part.fork = flags & FORK_MASK;
-        part.willInit = (flags & WILL_INIT) !== 0;
         part.at = blockData;
         part.dataLength = view.getUint16(at + 1, true);
         part.imageLength = 0;

@@ -5,7 +5,7 @@ import { connect, createServer as createTcpServer, type Socket } from 'node:net'
 import { connect as tlsConnect, type TLSSocket } from 'node:tls';
 import { beforeAll, expect, it, onTestFinished } from 'vitest';
 import { PgorbitError } from '../../system/errors.ts';
-import { type Log, silentLog } from '../../system/log.ts';
+import type { Log } from '../../system/log.ts';
 import {
   type Authority,
   certifyServer,
@@ -18,6 +18,7 @@ import {
 } from '../../common/identity/ca.ts';
 import { makeKey, makeRequest, publicKeyOf } from '../../common/identity/request.ts';
 import type { Token } from '../../common/identity/token.ts';
+import { silentLog } from '../../system/testing/silent-log.ts';
 import { testCluster } from '../testing/identities.ts';
 import { RpcClient } from '../../common/rpc/client.ts';
 import { askAsGuest } from '../../common/rpc/guest.ts';

@@ -1,8 +1,9 @@
 import { once } from 'node:events';
 import { connect as tcpConnect, createServer, type Socket } from 'node:net';
 import { beforeAll, expect, it, onTestFinished, vi } from 'vitest';
-import { type Log, silentLog } from '../../system/log.ts';
+import type { Log } from '../../system/log.ts';
 import type { Identity } from '../../common/identity/ca.ts';
+import { silentLog } from '../../system/testing/silent-log.ts';
 import { testCluster, type TestCluster } from '../testing/identities.ts';
 import { dialThrough } from './relay.ts';
 import { startRpcServer, type RpcServer } from './server.ts';

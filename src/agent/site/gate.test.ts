@@ -1,8 +1,8 @@
 /** Before an agent starts a primary, it asks whether the other site has taken over. */
 import { expect, it, onTestFinished } from 'vitest';
-import { silentLog } from '../../system/log.ts';
 import type { SiteAnswer, SiteDocument } from '../../model/site.ts';
 import { newSite } from '../../decide/site/document.ts';
+import { silentLog } from '../../system/testing/silent-log.ts';
 import type { ClusterView } from '../documents.ts';
 import { certifySite } from '../../common/identity/ca.ts';
 import { makeKey, publicKeyOf } from '../../common/identity/request.ts';

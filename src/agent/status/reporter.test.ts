@@ -1,7 +1,7 @@
 import { afterEach, expect, it, vi } from 'vitest';
 import { CLOCK } from '../../system/clock.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
-import { silentLog } from '../../system/log.ts';
+import { silentLog } from '../../system/testing/silent-log.ts';
 import { Reporter } from './reporter.ts';
 import { RELEASE } from '../../contract/release.ts';
 import type { ReportRequest } from '../../contract/reports.ts';

@@ -4,7 +4,7 @@ import { isOlder, RELEASE } from '../../contract/release.ts';
 import { checkRequest } from '../../agent/rpc/check-request.ts';
 import { CALLS } from './calls.ts';
 import { edit as editCall } from './calls/change.ts';
-import { openApi } from './openapi.ts';
+import { openApi } from './testing/openapi.ts';
 
 // To update the file, run `npx vitest run --update src/common/api/calls.test.ts`.
 it('schema/openapi.json is up to date', async () => {

@@ -5,7 +5,7 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { openCgroup } from '../../system/cgroup.ts';
 import { postgresOsUser } from '../../system/os-user.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
-import { silentLog } from '../../system/log.ts';
+import { silentLog } from '../../system/testing/silent-log.ts';
 import { openVolume } from '../../volume/volume.ts';
 import { LoggerClient } from '../../wal/logger/client.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';

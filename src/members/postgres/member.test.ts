@@ -1,7 +1,7 @@
 import { openAccount } from '../../system/account.ts';
 import { mkdir } from 'node:fs/promises';
 import { beforeEach, describe, expect, it, vi } from 'vitest';
-import { silentLog } from '../../system/log.ts';
+import { silentLog } from '../../system/testing/silent-log.ts';
 import { MACHINE, type Machine } from '../machine.ts';
 import type { MemberEnvironment } from '../orders.ts';
 import { Member } from './member.ts';

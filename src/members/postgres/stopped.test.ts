@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import type { ControlData, ControlState } from '../../engine/control.ts';
-import { silentLog, type Log } from '../../system/log.ts';
+import { type Log } from '../../system/log.ts';
+import { silentLog } from '../../system/testing/silent-log.ts';
 import { howItStopped } from './stopped.ts';
 
 test.each<[string, ControlState | null, { clean: boolean | null; warnings: string[] }]>([

@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { Lifecycle } from '../../system/lifecycle.ts';
-import { silentLog } from '../../system/log.ts';
+import { silentLog } from '../../system/testing/silent-log.ts';
 import type { TopologyFeed } from '../../topology/feed.ts';
 import { TestPostgres } from '../../wal/testing/postgres.ts';
 import { RouterRunner } from './runner.ts';

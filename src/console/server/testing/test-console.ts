@@ -16,7 +16,7 @@ import type { Control } from '../../../common/control.ts';
 import type { ConsoleRole, ConsoleState, Grant } from '../../../model/console.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import type { EventDraft } from '../../../system/event.ts';
-import { silentLog } from '../../../system/log.ts';
+import { silentLog } from '../../../system/testing/silent-log.ts';
 import { FORGERY_HEADER, type Session } from '../../api/session.ts';
 import type { Route } from '../route.ts';
 import { ROUTES } from '../routes/index.ts';

@@ -1,8 +1,8 @@
 /** The OpenAPI document of the calls on which scripts and consoles may rely. */
 import * as z from 'zod';
 
-import { PUBLIC_CALLS } from '../../contract/public-calls.ts';
-import { CALLS } from './calls.ts';
+import { PUBLIC_CALLS } from '../../../contract/public-calls.ts';
+import { CALLS } from '../calls.ts';
 
 const error = z.object({
   code: z.string().describe('a stable word: docs/errors.md explains each'),
