@@ -18,7 +18,7 @@ import { accountsAreSet } from '../../engine/accounts.ts';
 import { askSource, stateAfter } from '../../engine/foreign/look.ts';
 import { foreignTarget } from '../../engine/foreign/server.ts';
 import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
-import { SqlSession } from '../../engine/sql.ts';
+import { inSession, SqlSession } from '../../engine/sql.ts';
 import { dropSlot, makeSlot } from '../../members/postgres/slots.ts';
 import type { Adoption, AdoptionStatus } from '../../model/adoption.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
@@ -122,11 +122,7 @@ export class AdoptionKeeper {
       database: view.secrets!.adoption?.server.database ?? 'postgres',
       remoteTls: remoteTlsOf(serverTls(group?.settings ?? {}), ca()),
     });
-    try {
-      return await work(sql);
-    } finally {
-      await sql.close();
-    }
+    return inSession(sql, work);
   }
 
   async #round(): Promise<void> {

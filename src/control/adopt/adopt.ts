@@ -1,5 +1,6 @@
 /** Creates a cluster that follows a foreign server, or continues to, or gives it a new address. */
 import { ADOPTED_SUPERUSER, isPasswordOf, drawSecrets } from '../../engine/accounts.ts';
+import { inSession } from '../../engine/sql.ts';
 import type { Adoption, Origin } from '../../model/adoption.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
@@ -75,15 +76,12 @@ async function earlierObstacle(
 
 /** The source may let the account in without a password, but its copies do not. */
 async function passwordObstacle(server: Adoption['server']): Promise<Obstacle | null> {
-  const sql = sessionOn(server);
-  try {
-    const [row] = await sql.query<{ stored: string }>(
+  const [row] = await inSession(sessionOn(server), (sql) =>
+    sql.query<{ stored: string }>(
       "select coalesce(rolpassword, '') as stored from pg_authid where rolname = session_user and coalesce(rolvaliduntil > now(), true)",
-    );
-    if (isPasswordOf(server, row?.stored ?? '')) return null;
-  } finally {
-    await sql.close();
-  }
+    ),
+  );
+  if (isPasswordOf(server, row?.stored ?? '')) return null;
   return {
     kind: 'password',
     code: 'permission',
@@ -179,14 +177,11 @@ async function redirect(
 async function isSameServer(...sources: Pick<Adoption, 'origin' | 'server'>[]): Promise<boolean> {
   if (sources[0]!.origin.where === sources[1]!.origin.where) return true;
   const [one, other] = await Promise.all(
-    sources.map(async ({ server }) => {
-      const sql = sessionOn(server);
-      try {
-        return await sql.query('select pg_postmaster_start_time()::text').catch(() => null);
-      } finally {
-        await sql.close();
-      }
-    }),
+    sources.map(({ server }) =>
+      inSession(sessionOn(server), (sql) =>
+        sql.query('select pg_postmaster_start_time()::text').catch(() => null),
+      ),
+    ),
   );
   return one !== null && same(one, other);
 }

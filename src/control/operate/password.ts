@@ -1,6 +1,6 @@
 /** Changes the password of the superuser `postgres`, in PostgreSQL and in the agents' state. */
 import { setPassword } from '../../engine/accounts.ts';
-import { PATIENT, SqlSession } from '../../engine/sql.ts';
+import { inSession, PATIENT, SqlSession } from '../../engine/sql.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { fetchLogins } from '../../common/client/access.ts';
 import { withCluster } from '../../common/client/cluster.ts';
@@ -29,11 +29,7 @@ export function changePassword(
       cluster.call('POST /v1/password', { password: value }, { signal: control.signal });
     const setOn = async ({ address, port }: MemberStatus, value: string): Promise<void> => {
       const sql = new SqlSession({ host: address, port, ...agent, ...PATIENT });
-      try {
-        await setPassword(sql, { user: superuser.user, password: value });
-      } finally {
-        await sql.close();
-      }
+      await inSession(sql, () => setPassword(sql, { user: superuser.user, password: value }));
     };
     // This changes nothing, and fails if the agents can't store a password.
     await store(superuser.password);

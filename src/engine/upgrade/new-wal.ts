@@ -1,6 +1,7 @@
 /** Reads and checks the WAL that a member replays after it has reused its files (reuse.ts). */
 import { join } from 'node:path';
-import { open, writeFile } from '../../system/paths/fs.ts';
+import { withFile } from '../../system/durable.ts';
+import { writeFile } from '../../system/paths/fs.ts';
 import type { Carried } from '../../contract/member-files.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { formatLsn, parseLsn, segmentName, segmentStart, type Lsn } from '../../system/lsn.ts';
@@ -62,8 +63,7 @@ async function fetchSegment(
   segmentSize: number,
   signal: AbortSignal,
 ): Promise<void> {
-  const handle = await open(join(walDir, name), 'wx', 0o600);
-  try {
+  await withFile(join(walDir, name), 'wx', async (handle) => {
     for (let offset = 0; offset < bytes; offset += PIECE) {
       signal.throwIfAborted();
       const length = Math.min(PIECE, bytes - offset);
@@ -73,9 +73,7 @@ async function fetchSegment(
       await handle.writeFile(piece);
     }
     await handle.truncate(segmentSize);
-  } finally {
-    await handle.close();
-  }
+  });
 }
 
 async function checkedEnd(

@@ -10,7 +10,7 @@ import type { Copy } from '../../backup/copy/copy.ts';
 import { inEachDatabase, PATIENT } from '../../backup/copy/cut-off.ts';
 import { setPassword } from '../../engine/accounts.ts';
 import { depends, FIRST_OID, PRIVILEGED, UNSAFE_FUNCTIONS } from '../../engine/privileged.ts';
-import type { Sql } from '../../engine/sql.ts';
+import { inSession, type Sql } from '../../engine/sql.ts';
 import { BRANCH_OPERATOR as OPERATOR } from '../../model/branch.ts';
 import { PgorbitError } from '../../system/errors.ts';
 
@@ -86,8 +86,7 @@ export async function setUpOperator(
   server: Pick<Copy, 'connect'>,
   password: string,
 ): Promise<void> {
-  const sql = server.connect();
-  try {
+  await inSession(server.connect(), async (sql) => {
     await createRole(sql);
     const privileged = await findPrivileged(server, sql);
     await runAll(sql, REVOKE, privileged);
@@ -95,9 +94,7 @@ export async function setUpOperator(
     await runAll(sql, GRANT, privileged);
     await setPassword(sql, { user: OPERATOR, password });
     await sql.query(`set synchronous_commit = on; alter role ${OPERATOR} login`, [], PATIENT);
-  } finally {
-    await sql.close();
-  }
+  });
 }
 
 async function createRole(sql: Sql): Promise<void> {

@@ -6,7 +6,7 @@ import type { BranchFile } from '../../contract/copies.ts';
 import { engineOfCluster } from '../../engine/builds/chosen.ts';
 import type { Engine } from '../../engine/find.ts';
 import { serverTls, type ServerTls } from '../../engine/server-tls.ts';
-import { SqlSession } from '../../engine/sql.ts';
+import { inSession, SqlSession } from '../../engine/sql.ts';
 import { listenAddresses } from '../../system/addresses.ts';
 import { readText } from '../../system/durable.ts';
 import { cleanEnvironment } from '../../system/environment.ts';
@@ -138,7 +138,7 @@ export async function awaitAdmission(
     connectTimeoutMs: RELOAD_MS,
     major: engine.major,
   });
-  try {
+  await inSession(sql, async () => {
     for (const end = performance.now() + RELOAD_MS; ; await sleep(POLL_MS)) {
       try {
         return void (await sql.query('select', [], { timeoutMs: RELOAD_MS }));
@@ -147,9 +147,7 @@ export async function awaitAdmission(
         if (!hasCode(error, 'unsafe') || performance.now() > end) throw error;
       }
     }
-  } finally {
-    await sql.close();
-  }
+  });
 }
 
 /** Sets up the role of the console's operators on a server that admits clients. */

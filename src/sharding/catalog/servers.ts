@@ -23,6 +23,7 @@ export interface Shards {
   listed: readonly string[];
 }
 
+/** Like inSession(), whose module would load the package pg into every coordinator. */
 export async function within<T>(sql: Sql, work: (sql: Sql) => Promise<T>): Promise<T> {
   try {
     return await work(sql);

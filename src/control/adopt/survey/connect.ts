@@ -3,7 +3,7 @@ import { foreignTarget, shownServer } from '../../../engine/foreign/server.ts';
 import type { SourceServer } from '../../../model/adoption.ts';
 import { hbaAddress } from '../../../engine/hba.ts';
 import { quoteIdent } from '../../../engine/quote.ts';
-import { SqlSession, TOO_MANY_CONNECTIONS } from '../../../engine/sql.ts';
+import { inSession, SqlSession, TOO_MANY_CONNECTIONS } from '../../../engine/sql.ts';
 import { OLDEST } from '../../../model/versions.ts';
 import { errnoOf } from '../../../system/errors.ts';
 import { UpstreamError } from '../../../wire/client.ts';
@@ -38,23 +38,12 @@ const GREETING = `select pg_catalog.current_setting('server_version') as version
   pg_catalog.pg_is_in_recovery() as standby, pg_catalog.current_setting('is_superuser') as superuser`;
 
 async function greet(server: SourceServer): Promise<Reached> {
-  const sql = plainSessionOn(server);
-  try {
-    const [row] = await sql.query<{ version: string; standby: boolean; superuser: string }>(
-      GREETING,
-    );
-    const version = row!.version.split(' ')[0]!;
-    const major = Number.parseInt(version, 10);
-    return {
-      server,
-      major,
-      version,
-      isStandby: row!.standby,
-      isSuperuser: row!.superuser === 'on',
-    };
-  } finally {
-    await sql.close();
-  }
+  const [row] = await inSession(plainSessionOn(server), (sql) =>
+    sql.query<{ version: string; standby: boolean; superuser: string }>(GREETING),
+  );
+  const version = row!.version.split(' ')[0]!;
+  const major = Number.parseInt(version, 10);
+  return { server, major, version, isStandby: row!.standby, isSuperuser: row!.superuser === 'on' };
 }
 
 /** The agents keep a session in this database, so it should not be one that is copied or dropped. */

@@ -1,7 +1,7 @@
 /** Reads the facts, the settings and the rules of the source. Changes nothing there. */
 import { shownServer } from '../../../engine/foreign/server.ts';
 import type { SourceServer } from '../../../model/adoption.ts';
-import type { Sql } from '../../../engine/sql.ts';
+import { inSession, type Sql } from '../../../engine/sql.ts';
 import { plainSessionOn, type Reached, sessionOn } from './connect.ts';
 import type { SourceFacts } from './facts.ts';
 import type { RemoteFiles } from './rule-files.ts';
@@ -25,8 +25,7 @@ export const filesOf = (sql: Sql): RemoteFiles => ({
 });
 
 export async function readSettings(server: SourceServer, sql: Sql): Promise<SourceSettings> {
-  const plain = plainSessionOn(server);
-  try {
+  return inSession(plainSessionOn(server), async (plain) => {
     // No operator is used, and each name has its schema, because search_path is the server's.
     const rows = await plain.query<SettingRow>(
       `select name, pg_catalog.current_setting(name) as shown, reset_val as reset,
@@ -37,9 +36,7 @@ export async function readSettings(server: SourceServer, sql: Sql): Promise<Sour
     );
     const options = optionsIn((await filesOf(sql).read('postmaster.opts')) ?? '');
     return settingsInForce(rows, [...files, ...options]);
-  } finally {
-    await plain.close();
-  }
+  });
 }
 
 const FACTS = `

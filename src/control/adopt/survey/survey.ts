@@ -3,7 +3,7 @@ import { hasProxy } from '../../../engine/routed-rules.ts';
 import { refuseAll } from '../../../common/checks/machine.ts';
 import { shownServer } from '../../../engine/foreign/server.ts';
 import { candidatesOf } from '../../../engine/foreign/uri.ts';
-import type { Sql } from '../../../engine/sql.ts';
+import { inSession, type Sql } from '../../../engine/sql.ts';
 import { requireName } from '../../../manifest/names.ts';
 import type { SourceConfiguration, SourceServer } from '../../../model/adoption.ts';
 import { hasCode } from '../../../system/errors.ts';
@@ -114,8 +114,7 @@ async function examine(
   report: SurveyReport,
 ): Promise<Omit<Ready, 'server'>> {
   const { server } = reached;
-  const sql = sessionOn(server);
-  try {
+  return inSession(sessionOn(server), async (sql) => {
     const settings = await readSettings(server, sql);
     const facts = await readFacts(reached, sql, settings);
     const access = await readAccess(sql, settings);
@@ -142,9 +141,7 @@ async function examine(
     report.warnings.push(...ofSource.warnings, ...ofHosts.warnings);
     Object.assign(report, { facts, differences, manifest: manifest.text });
     return { facts, manifest, configuration: configurationOf(facts.major, settings, access) };
-  } finally {
-    await sql.close();
-  }
+  });
 }
 
 export async function readConfiguration(
