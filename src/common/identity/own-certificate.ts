@@ -3,8 +3,8 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import type { Certified } from '../../engine/node-certificate.ts';
 import type { CertificateFiles } from '../../model/spec.ts';
-import { errnoOf, PgorbitError } from '../../system/errors.ts';
-import { stat } from '../../system/paths/fs.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { readOrRefuse } from '../../system/named-file.ts';
 import { readPrivateFile } from '../../system/paths/private-file.ts';
 
 const refusal = (file: string, why: string): PgorbitError =>
@@ -17,16 +17,7 @@ async function read<T>(
   what: string,
   parse: (pem: string) => T,
 ): Promise<[string, T]> {
-  let text: string;
-  try {
-    // Opening a pipe would wait for its writer.
-    if (!(await stat(file)).isFile()) throw refusal(file, 'is not a regular file');
-    ({ text } = await readPrivateFile(file));
-  } catch (error) {
-    if (error instanceof PgorbitError) throw error;
-    const code = errnoOf(error);
-    throw refusal(file, code === 'ENOENT' ? 'does not exist' : `can't be read (${code})`);
-  }
+  const { text } = await readOrRefuse(file, (why) => refusal(file, why), readPrivateFile);
   try {
     return [text, parse(text)];
   } catch {

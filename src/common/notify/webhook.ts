@@ -3,18 +3,13 @@ import { X509Certificate } from 'node:crypto';
 import { readAuthorities } from '../../backup/s3/authorities.ts';
 import type { Webhook } from '../../decide/notify/formats.ts';
 import { isWebhookUrl, type NotifyTarget } from '../../model/notify.ts';
-import { withFile } from '../../system/durable.ts';
-import { errnoOf, PgorbitError } from '../../system/errors.ts';
-import { stat } from '../../system/paths/fs.ts';
-import { foreignFile } from '../../system/paths/private-file.ts';
-import { isBelieved } from '../../system/paths/trust.ts';
+import { PgorbitError } from '../../system/errors.ts';
+import { readBelieved, type Refusal } from '../../system/named-file.ts';
 import { decodeText } from '../../system/text.ts';
 
 const MOST_BYTES = 16 * 1024;
 /** Several times the size of a system's bundle. */
 const MOST_AUTHORITY_BYTES = 1024 * 1024;
-
-type Refusal = (why: string) => PgorbitError;
 
 const refusalOf =
   (file: string, host: string, hint: string): Refusal =>
@@ -39,7 +34,7 @@ async function readCertificates(file: string, host: string): Promise<string> {
   const hint =
     "on every host, put the certificate of the receiver's authority into it, in PEM format";
   const refusal = refusalOf(file, host, hint);
-  const text = (await readBytes(file, MOST_AUTHORITY_BYTES, refusal)).toString('latin1');
+  const text = (await readBelieved(file, MOST_AUTHORITY_BYTES, refusal)).toString('latin1');
   try {
     // This parses the first certificate.
     if (text.includes('-----BEGIN ') && new X509Certificate(text).raw.length > 0) return text;
@@ -57,7 +52,7 @@ async function readLine(
 ): Promise<string> {
   const hint = `on every host, write only the ${what} into it, on one line${what === 'URL' ? ' that begins with https:// or http://' : ''}`;
   const refusal = refusalOf(file, host, hint);
-  const bytes = await readBytes(file, MOST_BYTES, refusal);
+  const bytes = await readBelieved(file, MOST_BYTES, refusal);
   const [line, ...more] = decodeText(bytes, `the file ${file} on ${host}`, 'usage')
     .text.split(/[\r\n]/)
     .flatMap((one) => one.trim() || []);
@@ -65,21 +60,4 @@ async function readLine(
   if (more.length > 0) throw refusal('has several lines');
   if (!isValid(line)) throw refusal(`has no valid ${what}`);
   return line;
-}
-
-async function readBytes(file: string, most: number, refusal: Refusal): Promise<Buffer> {
-  try {
-    // Opening a pipe would wait for its writer.
-    if (!(await stat(file)).isFile()) throw refusal('is not a regular file');
-    return await withFile(file, 'r', async (handle) => {
-      const stats = await handle.stat();
-      if (!isBelieved(stats)) throw foreignFile(file);
-      if (stats.size > most) throw refusal('is too large');
-      return handle.readFile();
-    });
-  } catch (error) {
-    if (error instanceof PgorbitError) throw error;
-    const code = errnoOf(error);
-    throw refusal(code === 'ENOENT' ? 'does not exist' : `can't be read (${code})`);
-  }
 }

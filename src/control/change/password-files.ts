@@ -3,11 +3,8 @@ import type { Progress } from '../../common/control.ts';
 import { named } from '../../engine/declared/step.ts';
 import { type GivenPassword, PASSWORD_LENGTH } from '../../model/declared.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
-import { withFile } from '../../system/durable.ts';
-import { errnoOf, PgorbitError, toReport } from '../../system/errors.ts';
-import { stat } from '../../system/paths/fs.ts';
-import { foreignFile } from '../../system/paths/private-file.ts';
-import { isBelieved } from '../../system/paths/trust.ts';
+import { PgorbitError, toReport } from '../../system/errors.ts';
+import { readBelieved } from '../../system/named-file.ts';
 import { decodeText } from '../../system/text.ts';
 
 const MOST_BYTES = 8 * PASSWORD_LENGTH;
@@ -32,20 +29,7 @@ export function passwordIn(bytes: Buffer, file: string): string {
 }
 
 export async function readPasswordFile(file: string): Promise<string> {
-  try {
-    // Opening a pipe would wait for its writer.
-    if (!(await stat(file)).isFile()) throw refusal(file, 'is not a regular file');
-    return await withFile(file, 'r', async (handle) => {
-      const stats = await handle.stat();
-      if (!isBelieved(stats)) throw foreignFile(file);
-      if (stats.size > MOST_BYTES) throw refusal(file, 'is too large');
-      return passwordIn(await handle.readFile(), file);
-    });
-  } catch (error) {
-    if (error instanceof PgorbitError) throw error;
-    const code = errnoOf(error);
-    throw refusal(file, code === 'ENOENT' ? 'does not exist' : `can't be read (${code})`);
-  }
+  return passwordIn(await readBelieved(file, MOST_BYTES, (why) => refusal(file, why)), file);
 }
 
 /** A file that is in force already may be on another machine, and must not prevent a start. */
