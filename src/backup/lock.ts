@@ -5,17 +5,8 @@
  */
 import { randomBytes, randomInt } from 'node:crypto';
 import { hostname } from 'node:os';
-import {
-  link,
-  open,
-  readFileSync,
-  rename,
-  rm,
-  stat,
-  truncate,
-  writeFile,
-} from '../system/paths/fs.ts';
-import { readText, withFile } from '../system/durable.ts';
+import { link, open, rename, rm, stat, truncate, writeFile } from '../system/paths/fs.ts';
+import { readText, readTextSync, withFile } from '../system/durable.ts';
 import { bootId, identify, isAlive, pidNamespace } from '../system/proc.ts';
 import { errnoOf, hasCode, ifMissing, PgorbitError } from '../system/errors.ts';
 import { FOLDER_LOCK, type Grant, type FolderLock } from '../contract/backups.ts';
@@ -162,18 +153,9 @@ interface Taker {
  * grant. Synchronous, because it is called before each write.
  */
 export function grantOf(file: string): (Grant & { pid: number }) | null {
-  const text = textOf(file);
+  const text = readTextSync(file);
   const owner = text === null ? null : decodeIfSound(FOLDER_LOCK, text, file);
   return owner?.grant === undefined ? null : { ...owner.grant, pid: owner.pid };
-}
-
-function textOf(file: string): string | null {
-  try {
-    return readFileSync(file, 'utf8');
-  } catch (error) {
-    if (errnoOf(error) === 'ENOENT') return null;
-    throw error;
-  }
 }
 
 /** Creates `file` atomically, as a hard link to `aside`. Returns false if it exists already. */

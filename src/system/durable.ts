@@ -9,6 +9,7 @@ import {
   openSync,
   readdir,
   readFile,
+  readFileSync,
   rename,
   renameSync,
   rm,
@@ -119,6 +120,15 @@ export function flushSync(path: string): void {
 /** The text of the file, or null if it does not exist. */
 export async function readText(file: string): Promise<string | null> {
   return await readFile(file, 'utf8').catch(ifMissing(null));
+}
+
+/** Like readText(), but blocks. */
+export function readTextSync(file: string): string | null {
+  try {
+    return readFileSync(file, 'utf8');
+  } catch (error) {
+    return ifMissing(null)(error);
+  }
 }
 
 /** A piece of this size arrives in time even from a slow file server (paths/watched.ts). */

@@ -46,6 +46,15 @@ export function readOfProcess(pid: number, file: string): string | null {
   }
 }
 
+/** The target of a link in /proc/pid. Empty if it can't be read. */
+export function linkOf(pid: number, name: string): string {
+  try {
+    return readlinkSync(`/proc/${pid}/${name}`);
+  } catch {
+    return '';
+  }
+}
+
 /**
  * Parses /proc/pid/stat. The fields come after the program's name, which may contain spaces and
  * parentheses.

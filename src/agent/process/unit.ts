@@ -4,10 +4,10 @@ import { isServerCgroup, moveToOwnCgroup } from '../../system/cgroup.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { BackgroundOutput } from '../../system/log-output.ts';
 import { scrub } from '../../system/log.ts';
-import { fstatSync, readlinkSync, realpath } from '../../system/paths/fs.ts';
+import { fstatSync, realpath } from '../../system/paths/fs.ts';
 import { printable } from '../../system/printable.ts';
 import { resetOomScore } from '../../system/priority.ts';
-import { allPids, runsProgram, withDescendants } from '../../system/proc.ts';
+import { allPids, linkOf, runsProgram, withDescendants } from '../../system/proc.ts';
 
 export type Journal = (level: EventDraft['level'], message: string) => void;
 
@@ -33,13 +33,7 @@ export function openJournal(): Journal | undefined {
 export async function gatherProcesses(dir: string): Promise<void> {
   // They have inherited this file (system/presence.ts).
   const prefix = join(await realpath(dir), 'running.');
-  const isOurs = (pid: number): boolean => {
-    try {
-      return readlinkSync(`/proc/${pid}/fd/3`).startsWith(prefix);
-    } catch {
-      return false;
-    }
-  };
+  const isOurs = (pid: number): boolean => linkOf(pid, 'fd/3').startsWith(prefix);
   for (const pid of withDescendants(allPids().filter(isOurs))) {
     if (!isServerCgroup(pid)) moveToOwnCgroup(pid);
     if (runsProgram(pid, 'node')) resetOomScore(pid);

@@ -4,9 +4,8 @@
  * They are written in the background, because the agent has to keep working while its disk hangs.
  */
 import { dirname } from 'node:path';
-import { appendFile, readFileSync, rename, stat } from '../../system/paths/fs.ts';
-import { withFile } from '../../system/durable.ts';
-import { errnoOf } from '../../system/errors.ts';
+import { appendFile, rename, stat } from '../../system/paths/fs.ts';
+import { readTextSync, withFile } from '../../system/durable.ts';
 import { Bell } from '../../system/lifecycle.ts';
 import {
   EVENTS_AT_ONCE,
@@ -61,10 +60,10 @@ export class EventLog {
   constructor(options: EventLogOptions) {
     this.#options = options;
     this.#limit = options.limit ?? DEFAULT_LIMIT;
-    const text = readText(options.file);
+    const text = readTextSync(options.file) ?? '';
     this.#size = Buffer.byteLength(text);
     this.#torn = text !== '' && !text.endsWith('\n');
-    const stored = [...parse(readText(`${options.file}.1`)), ...parse(text)];
+    const stored = [...parse(readTextSync(`${options.file}.1`) ?? ''), ...parse(text)];
     this.#copied = new Set(stored.flatMap(({ id }) => id ?? []));
     this.#recent = stored.slice(-RECENT);
     this.#sequence = this.#recent.at(-1)?.sequence ?? 0;
@@ -133,7 +132,10 @@ export class EventLog {
     const inMemory = sequence >= oldest - 1;
     const stored = inMemory
       ? []
-      : [...parse(readText(`${this.#options.file}.1`)), ...parse(readText(this.#options.file))];
+      : [
+          ...parse(readTextSync(`${this.#options.file}.1`) ?? ''),
+          ...parse(readTextSync(this.#options.file) ?? ''),
+        ];
     const all = [...stored.filter((event) => event.sequence < oldest), ...this.#recent];
     return all.filter((event) => event.sequence > sequence).slice(0, limit);
   }
@@ -194,13 +196,4 @@ function parse(text: string): OrbitEvent[] {
       return [];
     }
   });
-}
-
-function readText(file: string): string {
-  try {
-    return readFileSync(file, 'utf8');
-  } catch (error) {
-    if (errnoOf(error) === 'ENOENT') return '';
-    throw error;
-  }
 }

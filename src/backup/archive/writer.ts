@@ -22,7 +22,7 @@ import { historyFileName, type TimelineHistory, type WalPoint } from '../../wal/
 import { type Lsn, parseSegmentName, segmentName, segmentStart } from '../../system/lsn.ts';
 import { decompress, isCompressed, NotZstd } from '../pack/zstd.ts';
 import { formatSum } from '../sums.ts';
-import { flushSync, TEMPORARY, writeDurablySync } from '../../system/durable.ts';
+import { flushSync, readTextSync, TEMPORARY, writeDurablySync } from '../../system/durable.ts';
 import { crc32c } from '../../wal/crc32c.ts';
 import { requireNext } from '../../wal/receive.ts';
 
@@ -164,12 +164,7 @@ export class FolderArchive implements ArchiveWriter {
   /** Stores a history file, unless it is there already. */
   saveHistory(timeline: number, text: string): void {
     const file = join(this.dir, historyFileName(timeline));
-    try {
-      if (readFileSync(file, 'utf8') === text) return;
-    } catch (error) {
-      if (errnoOf(error) !== 'ENOENT') throw error;
-    }
-    writeDurablySync(file, text);
+    if (readTextSync(file) !== text) writeDurablySync(file, text);
   }
 
   close(): void {

@@ -1,23 +1,14 @@
 /** Finds and ends the processes of an upgrade. pg_upgrade's servers are not its descendants. */
 import { basename } from 'node:path';
-import { readlinkSync } from '../../system/paths/fs.ts';
 import { KILL_WITHIN_MS, notKilled } from '../../system/cgroup.ts';
 import { sleep } from '../../system/lifecycle.ts';
-import { allPids, sendSignal } from '../../system/proc.ts';
+import { allPids, linkOf, sendSignal } from '../../system/proc.ts';
 import { SITE } from './job.ts';
 
 /** Not the shell of a person who looks into the folder. */
 const PROGRAMS = /^(postgres|initdb|psql|vacuumdb|pg_\w+|cp|rm)\b/;
 /** Unlike a killed server, one that gets SIGQUIT frees its shared memory. */
 const QUIT_MS = 1_000;
-
-function linkOf(pid: number, name: 'cwd' | 'exe'): string {
-  try {
-    return readlinkSync(`/proc/${pid}/${name}`);
-  } catch {
-    return '';
-  }
-}
 
 const programOf = (pid: number): string => basename(linkOf(pid, 'exe'));
 

@@ -4,10 +4,10 @@
  * replaced atomically. If the file is damaged, the logger reports an error and never starts with an
  * empty state.
  */
-import { readFileSync, rmSync, statSync, writeFileSync } from '../../system/paths/fs.ts';
-import { PgorbitError, errnoOf, isFull } from '../../system/errors.ts';
+import { rmSync, statSync, writeFileSync } from '../../system/paths/fs.ts';
+import { PgorbitError, isFull } from '../../system/errors.ts';
 import { crc32c } from '../crc32c.ts';
-import { writeDurablySync } from '../../system/durable.ts';
+import { readTextSync, writeDurablySync } from '../../system/durable.ts';
 import { LOGGER_STATE, type LoggerState } from '../../contract/logger.ts';
 import { decodeText, refuseNewer } from '../../contract/format.ts';
 
@@ -38,14 +38,8 @@ export class DurableState {
    * @throws PgorbitError `state-corrupt` if the file is damaged, `newer-release`
    */
   static open(file: string): DurableState {
-    let text: string;
-    try {
-      text = readFileSync(file, 'utf8');
-    } catch (error) {
-      if (errnoOf(error) === 'ENOENT') return new DurableState(file, EMPTY);
-      throw error;
-    }
-    return new DurableState(file, decode(file, text));
+    const text = readTextSync(file);
+    return new DurableState(file, text === null ? EMPTY : decode(file, text));
   }
 
   get value(): Readonly<LoggerState> {
