@@ -2,6 +2,7 @@
  * Computes the SHOW commands of the database `pgorbit` from the rows of all workers. Columns that
  * pgbouncer has, too, have its names and units. Pure.
  */
+import { groupBy } from '../system/group-by.ts';
 import { hasDatabase, hasEndpoint } from './compat.ts';
 import { newTotals } from './session/meter.ts';
 
@@ -145,12 +146,7 @@ export function tablesOf({ read, settings, version }: Shown): Record<string, () 
 }
 
 function groupsOf(rows: Table, ...columns: string[]): Table[] {
-  const groups = new Map<string, Table>();
-  for (const row of rows) {
-    const key = JSON.stringify(columns.map((name) => row[name]));
-    if (!groups.has(key)) groups.set(key, []);
-    groups.get(key)!.push(row);
-  }
+  const groups = groupBy(rows, (row) => JSON.stringify(columns.map((name) => row[name])));
   return [...groups.values()];
 }
 

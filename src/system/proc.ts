@@ -5,6 +5,7 @@
  */
 import { basename } from 'node:path';
 import { isOutOfDescriptors } from './errors.ts';
+import { groupBy } from './group-by.ts';
 import { readdirSync, readFileSync, readlinkSync, statSync } from './paths/fs.ts';
 
 export interface ProcessId {
@@ -120,11 +121,7 @@ export const leadsSession = (pid: number): boolean => statOf(pid)?.session === p
 
 /** The processes `roots` and all their descendants, parents before children. */
 export function withDescendants(roots: readonly number[]): number[] {
-  const children = new Map<number, number[]>();
-  for (const pid of allPids()) {
-    const parent = parentOf(pid);
-    if (parent !== null) children.set(parent, [...(children.get(parent) ?? []), pid]);
-  }
+  const children = groupBy(allPids(), parentOf);
   const found = new Set(roots);
   for (const pid of found) for (const child of children.get(pid) ?? []) found.add(child);
   return [...found];

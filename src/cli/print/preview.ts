@@ -1,5 +1,6 @@
 /** Prints what a dry run has read and derived, and what the servers would have to do. */
 import type { Preview } from '../../control/change/preview.ts';
+import { groupBy } from '../../system/group-by.ts';
 import { renderTable } from './table.ts';
 
 /** @param restarts false with `--no-restart` */
@@ -7,11 +8,7 @@ export function renderPreview({ values, derived, members }: Preview, restarts: b
   const hasGroups = new Set([...derived, ...members].map(({ group }) => group)).size > 1;
   const names = (all: { group: string; member: string }[]): string =>
     all.map(({ group, member }) => (hasGroups ? `${group}/${member}` : member)).join(', ');
-  const alike = new Map<string, Preview['derived']>();
-  for (const one of derived) {
-    const key = JSON.stringify([one.name, one.value, one.reason]);
-    alike.set(key, [...(alike.get(key) ?? []), one]);
-  }
+  const alike = groupBy(derived, (one) => JSON.stringify([one.name, one.value, one.reason]));
   const titles = {
     reload: 'Would reload',
     restart: restarts ? 'Would restart' : 'Would wait for `pgorbit restart`',

@@ -4,6 +4,7 @@
  * descriptors. Callers with a certificate do not count towards that limit.
  */
 import type { Socket } from 'node:net';
+import { groupBy } from '../../system/group-by.ts';
 
 export interface ConnectionLimits {
   /**
@@ -83,10 +84,8 @@ export class Connections {
   }
 
   #oldestOfBusiest(): Socket | undefined {
-    const byAddress = new Map<string, Socket[]>();
-    for (const { address, socket } of this.#strangers.values())
-      byAddress.set(address, [...(byAddress.get(address) ?? []), socket]);
-    return [...byAddress.values()].sort((a, b) => b.length - a.length)[0]?.[0];
+    const byAddress = groupBy(this.#strangers.values(), ({ address }) => address);
+    return [...byAddress.values()].sort((a, b) => b.length - a.length)[0]?.[0].socket;
   }
 }
 

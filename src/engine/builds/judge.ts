@@ -9,6 +9,7 @@ import type {
 } from '../../model/build.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { firstOf } from '../../system/first-of.ts';
+import { groupBy } from '../../system/group-by.ts';
 import { INSTALLABLE } from './packages.ts';
 import { quoteIdent } from '../quote.ts';
 
@@ -84,12 +85,9 @@ export function judgeProcessor(
 }
 
 /** The items with equal keys, in the order of their first appearance. */
-function grouped<T>(items: readonly T[], key: (item: T) => string): [T, ...T[]][] {
-  const groups = new Map<string, [T, ...T[]]>();
-  for (const item of items)
-    if (groups.get(key(item))?.push(item) === undefined) groups.set(key(item), [item]);
-  return [...groups.values()];
-}
+const grouped = <T>(items: readonly T[], key: (item: T) => string): [T, ...T[]][] => [
+  ...groupBy(items, key).values(),
+];
 
 const some = (names: readonly string[], count = names.length): string => firstOf(names, 3, count);
 

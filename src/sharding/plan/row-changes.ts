@@ -1,5 +1,6 @@
 /** Turns the rows that the first copy of a replicated table has changed into statements for the others. */
 import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
+import { groupBy } from '../../system/group-by.ts';
 import { APPLY } from '../catalog/copies.sql.ts';
 import { fullName, isIdentity, type Column, type Relation } from '../catalog/tables.ts';
 
@@ -94,12 +95,8 @@ export function statementsFor(
   return [ORDER, ['CASCADE']].flatMap((operations) => {
     const parameters: Value[] = [];
     const parts = operations.flatMap((operation) => {
-      const groups = new Map<Relation, RowChange[]>();
-      for (const one of changes) {
-        if (one.operation !== operation) continue;
-        if (!groups.has(one.table)) groups.set(one.table, []);
-        groups.get(one.table)!.push(one);
-      }
+      const alike = changes.filter((one) => one.operation === operation);
+      const groups = groupBy(alike, ({ table }) => table);
       return [...groups.values()].flatMap(
         (group) => statementFor(target, group, standIns, (one) => `$${parameters.push(one)}`) ?? [],
       );
