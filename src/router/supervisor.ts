@@ -15,6 +15,7 @@ import type { Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { encodeConfig, type ProxyConfig, type SupervisorFile } from '../contract/router.ts';
 import { Bell, Lifecycle, sleep } from '../system/lifecycle.ts';
+import { SerialQueue } from '../system/serial-queue.ts';
 import { Channel, type SupervisorCalls, type WorkerCalls } from './channel.ts';
 import { addressOf, Port } from './port.ts';
 
@@ -76,8 +77,8 @@ export class Supervisor {
   #turn = 0;
   #lastLoan = 0;
   #paused = false;
-  /** Resolves when the last queued change of the workers has finished. */
-  #changing: Promise<unknown> = Promise.resolve();
+  /** The changes of the workers. */
+  readonly #changes = new SerialQueue();
 
   constructor(read: () => SupervisorConfig, log: (text: string) => void) {
     this.#read = read;
@@ -92,7 +93,7 @@ export class Supervisor {
       }
       return false;
     };
-    this.#life.every(RETRY_MS, 'starting a worker', () => this.#inTurn(revive), this.#bell);
+    this.#life.every(RETRY_MS, 'starting a worker', () => this.#changes.run(revive), this.#bell);
   }
 
   /**
@@ -102,7 +103,7 @@ export class Supervisor {
    * @throws `port-in-use`, and `operation-failed` if a worker does not start
    */
   load({ restart = false } = {}): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#changes.run(async () => {
       const config = this.#read();
       if (
         !restart &&
@@ -146,12 +147,6 @@ export class Supervisor {
     this.#closePorts(() => true);
     await Promise.all([...this.#workers].map((worker) => end(worker, drain ? DRAIN_MS : 0)));
     await stopped;
-  }
-
-  #inTurn<T>(change: () => Promise<T>): Promise<T> {
-    const changed = this.#changing.then(change);
-    this.#changing = Promise.allSettled([changed]);
-    return changed;
   }
 
   /** Opens these ports, and closes all others. */

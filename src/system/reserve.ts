@@ -13,6 +13,7 @@ import { hasCode, isFull } from './errors.ts';
 import { constants, open, stat, statfs, truncate, type FileHandle } from './paths/fs.ts';
 import { pathOf } from './paths/held.ts';
 import { run } from './programs.ts';
+import { SerialQueue } from './serial-queue.ts';
 
 export const RESERVE_FILE = 'pgorbit.reserve';
 /** Tells a router or an archiver the folder of its agent's reserve. */
@@ -38,7 +39,7 @@ class Reserve {
   #borrowers = 0;
   #lent = 0;
   #isChecked = false;
-  #last: Promise<unknown> = Promise.resolve();
+  readonly #changes = new SerialQueue();
 
   constructor(dir: string) {
     this.file = join(dir, RESERVE_FILE);
@@ -52,25 +53,27 @@ class Reserve {
     } finally {
       this.#borrowers -= 1;
       // What can't be taken back now is left to fill().
-      await this.#inTurn(() => this.#takeBack()).catch(() => undefined);
+      await this.#changes.run(() => this.#takeBack()).catch(() => undefined);
     }
   }
 
   /** @returns false if nothing is left for this urgency */
   release(bytes: number, urgency: Urgency): Promise<boolean> {
-    return this.#inTurn(async () => {
-      const floor = reserveSize((await diskSpace(this.file)).totalBytes) * LEAVES[urgency];
-      const { size } = await stat(this.file);
-      if (size <= floor) return false;
-      const left = Math.max(floor, size - bytes);
-      await truncate(this.file, left);
-      this.#lent += size - left;
-      return true;
-    }).catch(() => false);
+    return this.#changes
+      .run(async () => {
+        const floor = reserveSize((await diskSpace(this.file)).totalBytes) * LEAVES[urgency];
+        const { size } = await stat(this.file);
+        if (size <= floor) return false;
+        const left = Math.max(floor, size - bytes);
+        await truncate(this.file, left);
+        this.#lent += size - left;
+        return true;
+      })
+      .catch(() => false);
   }
 
   fill(): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#changes.run(async () => {
       if (
         !this.#isChecked &&
         this.#borrowers === 0 &&
@@ -98,12 +101,6 @@ class Reserve {
   async #withFile(flags: number, work: (handle: FileHandle) => Promise<void>): Promise<void> {
     const handle = await open(this.file, constants.O_RDWR | constants.O_APPEND | flags, 0o600);
     await work(handle).finally(() => handle.close());
-  }
-
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#last.then(work);
-    this.#last = result.catch(() => undefined);
-    return result;
   }
 }
 

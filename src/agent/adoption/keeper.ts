@@ -26,6 +26,7 @@ import type { SecretsDocument } from '../../model/spec.ts';
 import { toReport } from '../../system/errors.ts';
 import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
 import { same } from '../../system/same.ts';
+import { SerialQueue } from '../../system/serial-queue.ts';
 import type { KeeperOptions } from '../site/options.ts';
 import { notAdopting } from '../../common/api/refusals.ts';
 
@@ -39,7 +40,7 @@ export class AdoptionKeeper {
   readonly #bell = new Bell();
   #watch: { of: string; at: number; watch: Watch } | null = null;
   /** The look in progress. Looks are made in turn, so that their order is known. */
-  #looking: Promise<unknown> = Promise.resolve();
+  readonly #looks = new SerialQueue();
 
   constructor(options: KeeperOptions) {
     this.#options = options;
@@ -95,9 +96,7 @@ export class AdoptionKeeper {
 
   /** Asks the source now. */
   look(): Promise<Watch> {
-    const looked = this.#looking.then(() => this.#look());
-    this.#looking = looked.catch(() => undefined);
-    return looked;
+    return this.#looks.run(() => this.#look());
   }
 
   /** Changes the secrets, unless the adoption has ended. Throws what `edit` throws. */

@@ -3,6 +3,7 @@ import { CHANGE_KEY } from '../../consensus/store.ts';
 import type { ChangeDocument, ChangePhase, ChangeProgress } from '../../model/change.ts';
 import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
 import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
+import { SerialQueue } from '../../system/serial-queue.ts';
 import { NO_CHANGE, requestsIn, withoutPending, withoutRunning } from './document.ts';
 import { PHASES, type ChangeNeeds } from './phases.ts';
 
@@ -19,7 +20,7 @@ export class ChangeRunner {
   #activity: (Activity & { revision: number }) | null = null;
   /** The drain that is under way, which is the only phase that takes long in one go. */
   #drain: { id: string; abort: AbortController } | null = null;
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #queue = new SerialQueue();
   #activeSince = 0;
 
   constructor(agent: ChangeNeeds) {
@@ -63,9 +64,7 @@ export class ChangeRunner {
 
   /** Runs `work` while no other request is planned and no manifest is put in force. */
   inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(work);
-    this.#turn = result.catch(() => undefined);
-    return result;
+    return this.#queue.run(work);
   }
 
   /** Puts the manifest of the pending change in force, if that is due. The caller has the turn. */

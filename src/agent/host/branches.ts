@@ -25,6 +25,7 @@ import { hostDir } from '../../system/home.ts';
 import { Bell, Lifecycle, sleep } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
 import { findPort, reservePort } from '../../common/checks/ports.ts';
+import { SerialQueue } from '../../system/serial-queue.ts';
 import type { HostOptions } from './options.ts';
 import type { HostVolumes } from './volumes.ts';
 import type { Announcement } from '../../common/announce.ts';
@@ -60,7 +61,7 @@ export class HostBranches {
   readonly #branches = new Map<string, Branch>();
   #loaded: Promise<void> | null = null;
   /** Creations take turns until they are recorded, so that no two get one name or port. */
-  #turn: Promise<unknown> = Promise.resolve();
+  readonly #queue = new SerialQueue();
 
   constructor({ view, log, ...options }: HostOptions, agent: BranchNeeds) {
     const documents: BranchContext['documents'] = () => {
@@ -116,7 +117,7 @@ export class HostBranches {
 
   async stop(halt: boolean): Promise<void> {
     await this.#life.stop();
-    await this.#turn;
+    await this.#queue.settled();
     const failed = (err: unknown): void => this.#log.warn({ err }, 'a branch could not be stopped');
     await Promise.all((await this.#all()).map((branch) => branch.stop(halt).catch(failed)));
   }
@@ -234,12 +235,10 @@ export class HostBranches {
   }
 
   #inTurn(work: () => Promise<void>): Promise<void> {
-    const done = this.#turn.then(() => {
+    return this.#queue.run(() => {
       if (!this.#life.stopping) return work();
       throw new PgorbitError('operation-failed', `the agent of ${this.#context.host} is stopping`);
     });
-    this.#turn = done.catch(() => undefined);
-    return done;
   }
 
   async #choosePort(wanted: number | null, others: readonly Branch[]): Promise<number> {

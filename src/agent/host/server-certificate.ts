@@ -21,6 +21,7 @@ import {
 } from '../../common/identity/ca.ts';
 import { readIdentity, writeIdentity, nullIfAbsent } from '../../common/identity/files.ts';
 import { makeKey, makeRequest } from '../../common/identity/request.ts';
+import { SerialQueue } from '../../system/serial-queue.ts';
 import { OLDER_LEADER_MS } from '../compat.ts';
 
 export interface ServerCertificateOptions {
@@ -52,7 +53,7 @@ export class ServerCertificate {
   readonly #namesLocalhost = new LastResult<boolean>();
   #askAgainAt = 0;
   /** Renewals run one after the other. */
-  #queue: Promise<void> = Promise.resolve();
+  readonly #queue = new SerialQueue();
 
   constructor(options: ServerCertificateOptions) {
     this.#options = options;
@@ -75,9 +76,7 @@ export class ServerCertificate {
    * @throws the errors of `certify`
    */
   renew(force = false): Promise<void> {
-    const done = this.#queue.then(() => this.#renew(force));
-    this.#queue = done.catch(() => undefined);
-    return done;
+    return this.#queue.run(() => this.#renew(force));
   }
 
   async renewIfPossible(): Promise<void> {

@@ -21,6 +21,7 @@ import { ifMissing } from '../../system/errors.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
 import type { Log } from '../../system/log.ts';
 import { RELEASE } from '../../contract/release.ts';
+import { SerialQueue } from '../../system/serial-queue.ts';
 import { feedFolder } from '../../topology/lines.ts';
 import { HostConsole, type ConsoleNeeds } from '../logins/host-console.ts';
 import { ADMIN } from '../../common/identity/ca.ts';
@@ -77,7 +78,7 @@ class HostServices<O, R extends ServiceRunner<O>> {
   readonly #running = new Map<string, { runner: R; life: Lifecycle }>();
   /** The groups for which an earlier agent has left a process or files here. */
   #left: string[] | null = null;
-  #updating: Promise<void> = Promise.resolve();
+  readonly #updates = new SerialQueue();
   #current = false;
 
   constructor(options: ServiceOptions<O, R>) {
@@ -99,10 +100,7 @@ class HostServices<O, R extends ServiceRunner<O>> {
 
   /** Starts and updates runners to match the documents. Calls run one after the other. */
   update(): Promise<void> {
-    const updated = this.#updating.then(() => this.#update());
-    // The caller gets the error, which must not prevent later updates.
-    this.#updating = updated.catch(() => undefined);
-    return updated;
+    return this.#updates.run(() => this.#update());
   }
 
   /**
@@ -116,7 +114,7 @@ class HostServices<O, R extends ServiceRunner<O>> {
 
   /** Stops the runners. With `halt`, it also stops their processes. */
   async stop(halt: boolean): Promise<void> {
-    await this.#updating;
+    await this.#updates.settled();
     const all = [...this.#running.values()];
     await Promise.all(all.map(({ life }) => life.stop()));
     if (halt) await Promise.all(all.map(({ runner }) => runner.halt()));

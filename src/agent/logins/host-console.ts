@@ -22,6 +22,7 @@ import { agentDir } from '../../system/home.ts';
 import { findPort, reservePort } from '../../common/checks/ports.ts';
 import { drawSecret, hashSecret } from '../../common/identity/token.ts';
 import { agentOf } from '../../common/process/config.ts';
+import { SerialQueue } from '../../system/serial-queue.ts';
 import { redeem, validGrants, withGrant } from './grants.ts';
 import { ConsolePort } from './port.ts';
 import type { Needs } from '../needs.ts';
@@ -53,7 +54,7 @@ export class HostConsole {
   #held: ConsolePort | null = null;
   #retry: NodeJS.Timeout | undefined;
   #unwatch: (() => void) | undefined;
-  #queue: Promise<unknown> = Promise.resolve();
+  readonly #queue = new SerialQueue();
 
   constructor(agent: ConsoleNeeds) {
     this.#agent = agent;
@@ -86,7 +87,7 @@ export class HostConsole {
     this.#unwatch?.();
     clearTimeout(this.#retry);
     await this.#held?.close();
-    await this.#queue;
+    await this.#queue.settled();
     await this.#held?.close();
   }
 
@@ -153,9 +154,7 @@ export class HostConsole {
   }
 
   #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const done = this.#queue.then(() => this.#load()).then(work);
-    this.#queue = done.catch(() => undefined);
-    return done;
+    return this.#queue.run(() => this.#load().then(work));
   }
 
   #updateIn(ms: number): void {

@@ -8,6 +8,7 @@ import { agentConfigFile, agentOf } from '../../common/process/config.ts';
 import type { AgentAddress, CertificateRequest } from '../../model/agents.ts';
 import { Credentials } from '../../common/identity/credentials.ts';
 import { isDue } from '../../common/identity/validity.ts';
+import { SerialQueue } from '../../system/serial-queue.ts';
 import { Directory } from './directory.ts';
 import type { ClusterView } from '../documents.ts';
 import type { Enrolment } from './enrolment.ts';
@@ -51,7 +52,7 @@ export class Standing {
   /** Rings when the cluster's documents change. */
   readonly #news = new Bell();
   /** Writes of agent.json are serialized, so that the newest content is written last. */
-  #writing: Promise<void> = Promise.resolve();
+  readonly #writes = new SerialQueue();
 
   constructor(options: StandingOptions) {
     this.#options = options;
@@ -102,12 +103,9 @@ export class Standing {
     const agents = this.directory.list();
     if (agents !== before) {
       const text = `${JSON.stringify({ ...this.#options.config, agents }, null, 2)}\n`;
-      const written = this.#writing.then(() =>
+      const written = this.#writes.run(() =>
         writeDurably(agentConfigFile(this.#options.dir), text),
       );
-
-      // A failed write is reported below, and must not prevent the later ones.
-      this.#writing = written.catch(() => undefined);
       life.run('writing agent.json', () => written);
     }
     const ca = view.authority === null ? null : trusted(view.authority);

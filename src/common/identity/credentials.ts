@@ -2,6 +2,7 @@
  * This agent's certificate and key, and the certificate authorities that it trusts, both on disk
  * and in memory.
  */
+import { SerialQueue } from '../../system/serial-queue.ts';
 import type { Identity } from './ca.ts';
 import { readIdentity, writeIdentity } from './files.ts';
 import { makeKey, makeRequest } from './request.ts';
@@ -13,7 +14,7 @@ export class Credentials {
   readonly #onChange: (identity: Identity) => void;
   #identity: Identity;
   /** Changes run one after the other, so that none overwrites the result of another. */
-  #queue: Promise<unknown> = Promise.resolve();
+  readonly #queue = new SerialQueue();
 
   /** @param onChange is called with each new identity, after it has been written to disk */
   constructor(dir: string, identity: Identity, onChange: (identity: Identity) => void) {
@@ -52,9 +53,7 @@ export class Credentials {
   }
 
   #change(makeNext: () => Promise<Identity | null>): Promise<void> {
-    const done = this.#queue.then(() => this.#replace(makeNext));
-    this.#queue = done.catch(() => undefined);
-    return done;
+    return this.#queue.run(() => this.#replace(makeNext));
   }
 
   async #replace(makeNext: () => Promise<Identity | null>): Promise<void> {

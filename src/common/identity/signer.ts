@@ -6,6 +6,7 @@
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
 import { programFile } from '../../system/programs.ts';
+import { SerialQueue } from '../../system/serial-queue.ts';
 
 export interface AltName {
   type: 'dns' | 'ip' | 'url';
@@ -32,7 +33,7 @@ const IDLE_MS = 5_000;
 
 let worker: Worker | null = null;
 let idle: NodeJS.Timeout | undefined;
-let previous: Promise<unknown> = Promise.resolve();
+const requests = new SerialQueue();
 
 function end(): void {
   void worker?.terminate();
@@ -48,7 +49,7 @@ export function preloadSigner(): void {
 
 /** Returns the certificate, without a final newline. Requests are carried out one after the other. */
 export function sign(draft: Draft): Promise<string> {
-  const ask = async (): Promise<string> => {
+  return requests.run(async () => {
     clearTimeout(idle);
     worker ??= startThread();
     worker.ref();
@@ -63,8 +64,5 @@ export function sign(draft: Draft): Promise<string> {
       end();
       throw error;
     }
-  };
-  const answer = previous.then(ask, ask);
-  previous = answer;
-  return answer;
+  });
 }

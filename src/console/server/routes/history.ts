@@ -2,6 +2,7 @@
 import * as z from 'zod';
 import { DAY_MS, HOUR_MS, POINT_MS } from '../../../model/history.ts';
 import { PgorbitError } from '../../../system/errors.ts';
+import { SerialQueue } from '../../../system/serial-queue.ts';
 import { STEPS_AT_MOST, type History } from '../../api/history.ts';
 import { collect, type Source } from '../history/collect.ts';
 import { downsample } from '../history/downsample.ts';
@@ -15,7 +16,7 @@ const ms = z
   .optional();
 
 /** Requests take turns, so that many of them can't keep the agents busy. */
-let last: Promise<unknown> = Promise.resolve();
+const requests = new SerialQueue();
 
 export const history = route({
   method: 'GET',
@@ -50,13 +51,8 @@ export const history = route({
       return (await cluster.callHost(host, 'GET /v1/history', wish, { signal, ...LIMITS })).lines;
     });
     const { group, member } = request;
-    const answer = last.then(() =>
+    return requests.run(() =>
       downsample(collect(sources, { from, to, now }), { group, member, from, stepMs, steps, now }),
     );
-    last = answer.then(
-      () => undefined,
-      () => undefined,
-    );
-    return answer;
   },
 });
