@@ -3,7 +3,7 @@
  * written last: a backup without it is incomplete.
  */
 import { createHash } from 'node:crypto';
-import { hasCode, PgorbitError } from '../system/errors.ts';
+import { ifCode, PgorbitError } from '../system/errors.ts';
 import { BACKUP_INFO, type BackupInfo } from '../contract/backups.ts';
 import { decode } from '../contract/format.ts';
 import { knownPart } from '../model/schema.ts';
@@ -50,9 +50,5 @@ export function damaged(message: string, cause?: unknown): PgorbitError {
 }
 
 /** For `catch`: gives `instead` if a file is damaged, and throws any other error again. */
-export const ifDamaged =
-  <T>(instead: T) =>
-  (error: unknown): T => {
-    if (!hasCode(error, 'backup-damaged', 'wal-invalid')) throw error;
-    return instead;
-  };
+export const ifDamaged = <T>(instead: T): ((error: unknown) => T) =>
+  ifCode(instead, 'backup-damaged', 'wal-invalid');

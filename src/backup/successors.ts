@@ -1,6 +1,6 @@
 /** Follows the lock-outs of `promote --take-over` to the clusters that have replaced a lost one. */
 import type { Owner } from '../contract/backups.ts';
-import { hasCode } from '../system/errors.ts';
+import { ifCode } from '../system/errors.ts';
 import { readComplete } from './archive/complete.ts';
 import { readDescriptions } from './holdings.ts';
 import { ifDamaged } from './info.ts';
@@ -71,10 +71,9 @@ async function holdingsOf(
 ): Promise<Pick<Successor, 'archivedTo' | 'backup'>> {
   let [archivedTo, backup]: [Successor['archivedTo'], Successor['backup']] = [null, null];
   for (const system of folders) {
-    const complete = await readComplete(system).catch((error: unknown) => {
-      if (!hasCode(error, 'backup-damaged', 'state-corrupt')) throw error;
-      return null;
-    });
+    const complete = await readComplete(system).catch(
+      ifCode(null, 'backup-damaged', 'state-corrupt'),
+    );
     if (complete !== null && complete.at > (archivedTo ?? 0)) archivedTo = complete.at;
     for (const { stoppedAt } of (await readDescriptions(system)).infos)
       if (Date.parse(stoppedAt) > (backup?.at ?? 0))

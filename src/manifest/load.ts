@@ -1,6 +1,7 @@
 /** Loads a manifest. Returns either the cluster that it describes or its errors. */
 import { mayHaveSecret, withoutUrls } from '../model/conceal.ts';
 import type { ClusterSpec } from '../model/spec.ts';
+import { messageOf } from '../system/errors.ts';
 import { checkConsistency } from './check.ts';
 import { locate } from './locate.ts';
 import { normalise } from './normalise.ts';
@@ -79,7 +80,7 @@ function plainData({ doc }: Parsed): { raw: unknown } | Pick<Flaw, 'message' | '
   try {
     return { raw: canonical(doc.toJS()) };
   } catch (error) {
-    const message = `the anchors and aliases cannot be resolved: ${error instanceof Error ? error.message : String(error)}`;
+    const message = `the anchors and aliases cannot be resolved: ${messageOf(error)}`;
     return { message, expected: '' };
   }
 }

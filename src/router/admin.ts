@@ -3,6 +3,7 @@
  * The commands are modeled on those of pgbouncer.
  */
 import { once } from 'node:events';
+import { messageOf } from '../system/errors.ts';
 import {
   commandComplete,
   dataRow,
@@ -61,10 +62,9 @@ export async function administer(
     }
     const text = message.payload.toString('utf8', 0, message.payload.length - 1);
     const answer = await run(text, router, isSuperuser, gone.signal).catch((error: unknown) =>
-      (error instanceof ClientError
-        ? error
-        : new ClientError('XX000', error instanceof Error ? error.message : String(error))
-      ).response('ERROR'),
+      (error instanceof ClientError ? error : new ClientError('XX000', messageOf(error))).response(
+        'ERROR',
+      ),
     );
     await client.write(Buffer.concat([answer, readyForQuery()]));
   }

@@ -14,7 +14,7 @@
 import type { ChildProcess } from 'node:child_process';
 import { accountVariable } from './give-up-root.ts';
 import { cleanEnvironment } from './environment.ts';
-import { errnoOf, PgorbitError, toReport, type ErrorReport } from './errors.ts';
+import { errnoOf, messageOf, PgorbitError, toReport, type ErrorReport } from './errors.ts';
 import { postgresOsUser, type OsUser } from './os-user.ts';
 import { programFile } from './programs.ts';
 import { bookVariable } from './addresses.ts';
@@ -126,7 +126,7 @@ export type Failure = { report: ErrorReport } | { message: string; code: string 
 export const failureOf = (error: unknown): Failure =>
   error instanceof PgorbitError
     ? { report: toReport(error) }
-    : { message: error instanceof Error ? error.message : String(error), code: errnoOf(error) };
+    : { message: messageOf(error), code: errnoOf(error) };
 
 export function errorOf(failure: Failure): Error {
   if ('report' in failure) return PgorbitError.fromReport(failure.report);

@@ -139,11 +139,15 @@ export function toReport(error: unknown): ErrorReport {
       hint: '`pgorbit volume grow`, or free space on the file system; pgorbit then continues automatically',
     };
   }
-  const message = error instanceof Error ? error.message : String(error);
+  const message = messageOf(error);
   if (errnoOf(error) !== 'EROFS') return { code: 'internal', message };
   const hint = "the kernel's log (`dmesg`) may say why; repair the file system, and mount it again";
   return { code: 'internal', message, hint };
 }
+
+/** The message of any thrown value. */
+export const messageOf = (error: unknown): string =>
+  error instanceof Error ? error.message : String(error);
 
 /** The `code` of a Node system error (`ENOENT`, `EADDRINUSE`), or undefined. */
 export function errnoOf(error: unknown): string | undefined {
@@ -163,6 +167,14 @@ export const hasCode = (error: unknown, ...codes: ErrorCode[]): error is Pgorbit
 /** Whether a write failed because the disk or the quota is full. */
 export const isFull = (error: unknown): boolean =>
   errnoOf(error) === 'ENOSPC' || errnoOf(error) === 'EDQUOT';
+
+/** For catch(): returns `value` for a PgorbitError with one of the codes, and throws any other error. */
+export function ifCode<T>(value: T, ...codes: ErrorCode[]): (error: unknown) => T {
+  return (error) => {
+    if (hasCode(error, ...codes)) return value;
+    throw error;
+  };
+}
 
 /** For catch(): returns `value` if a file or folder does not exist, and throws any other error. */
 export function ifMissing<T>(value: T): (error: unknown) => T {

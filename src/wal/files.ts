@@ -1,7 +1,7 @@
 /** Reads the files of a WAL directory: segments and timeline history files. */
 import { join } from 'node:path';
 import { constants, open, readdir, type FileHandle } from '../system/paths/fs.ts';
-import { PgorbitError, errnoOf } from '../system/errors.ts';
+import { messageOf, PgorbitError, errnoOf } from '../system/errors.ts';
 import { type TimelineHistory, historyFileName, parseHistory, timelineSpans } from './history.ts';
 import {
   type Lsn,
@@ -192,12 +192,8 @@ async function openFile(file: string): Promise<FileHandle | null> {
 export class UnreadableWal extends PgorbitError {}
 
 function unreadable(file: string, cause: unknown): PgorbitError {
-  return new UnreadableWal(
-    'wal-invalid',
-    `cannot read ${file}: ${cause instanceof Error ? cause.message : String(cause)}`,
-    {
-      hint: 'look at the permissions, and at the kernel log for errors of the disk below',
-      cause,
-    },
-  );
+  return new UnreadableWal('wal-invalid', `cannot read ${file}: ${messageOf(cause)}`, {
+    hint: 'look at the permissions, and at the kernel log for errors of the disk below',
+    cause,
+  });
 }

@@ -3,7 +3,7 @@
  * also across failovers. The archiver that agents run is in continuous.ts.
  */
 import { createHash } from 'node:crypto';
-import { errnoOf, PgorbitError } from '../../system/errors.ts';
+import { errnoOf, messageOf, PgorbitError } from '../../system/errors.ts';
 import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import { UpstreamError } from '../../wire/client.ts';
@@ -136,9 +136,8 @@ export function explain(error: unknown, where: string): PgorbitError {
     return new PgorbitError('host-unreachable', error.message, { cause: error });
   const told = explainStore(error, where);
   if (told instanceof PgorbitError) return told;
-  return new PgorbitError(
-    'operation-failed',
-    `archiving to ${where}: ${error instanceof Error ? error.message : String(error)}`,
-    { cause: error, hint: errnoOf(error) },
-  );
+  return new PgorbitError('operation-failed', `archiving to ${where}: ${messageOf(error)}`, {
+    cause: error,
+    hint: errnoOf(error),
+  });
 }

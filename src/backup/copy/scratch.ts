@@ -8,7 +8,7 @@ import { dirname, join } from 'node:path';
 import { chmod, readdir, stat } from '../../system/paths/fs.ts';
 import type { Account } from '../../system/account.ts';
 import { exists, readText, writeDurably } from '../../system/durable.ts';
-import { hasCode, PgorbitError } from '../../system/errors.ts';
+import { hasCode, ifCode, PgorbitError } from '../../system/errors.ts';
 import { makePassable, removeTree } from '../../system/files.ts';
 import { alreadyRuns, lockFolder } from '../../system/process-lock.ts';
 import { maySearch, release } from '../../system/reach.ts';
@@ -52,10 +52,7 @@ export async function openScratch(
     details: {},
     mode: 0o755,
     refusal: alreadyRuns(use, top),
-  }).catch((error: unknown) => {
-    if (hasCode(error, 'locked')) return null;
-    throw error;
-  });
+  }).catch(ifCode(null, 'locked'));
   if (lock === null) return null;
   await chmod(top, 0o755);
   const open = async (dir: string): Promise<{ copy: Copy; volume: Volume }> => ({

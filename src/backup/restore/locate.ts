@@ -1,7 +1,7 @@
 /** Finds the WAL position of a restore point or a transaction, on which the choice of a backup depends. */
 import type { BackupInfo, StoredPoint } from '../../contract/backups.ts';
 import { parseControlFile } from '../../engine/control.ts';
-import { hasCode, PgorbitError } from '../../system/errors.ts';
+import { ifCode, PgorbitError } from '../../system/errors.ts';
 import { formatLsn, type Lsn, parseLsn } from '../../system/lsn.ts';
 import { isAncestor } from '../../wal/history.ts';
 import { PointFinder } from '../../wal/restore-points.ts';
@@ -102,10 +102,9 @@ async function hasPoint(
   if ((await readPoints(system)).some(({ name }) => name === point.name)) return true;
   // The WAL after the newest backup is searched if its points may not have been recorded.
   const since = await pointsRecordedSince(system);
-  const [newest] = await stretchesOf(system, 'latest', point).catch((error: unknown) => {
-    if (!hasCode(error, 'no-such-backup', 'target-unreachable', 'backup-damaged')) throw error;
-    return [];
-  });
+  const [newest] = await stretchesOf(system, 'latest', point).catch(
+    ifCode([], 'no-such-backup', 'target-unreachable', 'backup-damaged'),
+  );
   if (newest === undefined || since <= Date.parse(newest.info.stoppedAt)) return false;
   return (await findPoint(system, newest, point.name, search).catch(ifDamaged(null))) !== null;
 }

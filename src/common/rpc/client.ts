@@ -7,7 +7,7 @@ import { Agent, request as httpsRequest, type RequestOptions } from 'node:https'
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
-import { errnoOf, PgorbitError, type ErrorReport } from '../../system/errors.ts';
+import { errnoOf, messageOf, PgorbitError, type ErrorReport } from '../../system/errors.ts';
 import { afterRunningFor } from '../../system/clock.ts';
 import { LastResult } from '../../system/same.ts';
 import { checkAgent, type Identity } from '../identity/ca.ts';
@@ -234,7 +234,7 @@ export class RpcClient {
 
   #unreachable(cause: unknown): PgorbitError {
     const { host, address, port } = this.target;
-    const why = cause instanceof Error ? cause.message : String(cause);
+    const why = messageOf(cause);
     return new PgorbitError(
       'agent-unreachable',
       `The agent of host ${host} does not answer at ${address}:${port}: ${why}.`,

@@ -9,7 +9,7 @@ import { membersOn } from '../../decide/cluster/hosts.ts';
 import { answers, noMajorityOfAgents, pendingAfterLoss } from '../../decide/cluster/lost-hosts.ts';
 import type { ClusterEdit, StatusDocument } from '../../model/api.ts';
 import type { Change } from '../../model/change.ts';
-import { hasCode } from '../../system/errors.ts';
+import { hasCode, ifCode } from '../../system/errors.ts';
 import { ASK_MS, record } from '../change/apply.ts';
 import { editManifest } from '../change/change.ts';
 import { withLock } from '../change/lock.ts';
@@ -161,9 +161,9 @@ async function awaitFailover(
   const pending = (now: StatusDocument): string[] => pendingAfterLoss(now, spec, host);
   if (pending(status).length === 0) return;
   const deadline = new Deadline({ ...control, timeoutMs: undefined }, FAILOVER_MS);
-  await waitFor(control, cluster, deadline, 'for the failover', pending).catch((error: unknown) => {
-    if (!hasCode(error, 'timed-out')) throw error;
-  });
+  await waitFor(control, cluster, deadline, 'for the failover', pending).catch(
+    ifCode(undefined, 'timed-out'),
+  );
 }
 
 /** Waits until the agents have forgotten the machine. */

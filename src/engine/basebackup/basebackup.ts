@@ -3,7 +3,7 @@
  * pg_basebackup. See BASE_BACKUP in "Streaming Replication Protocol" of the manual, and
  * src/backend/backup/basebackup.c.
  */
-import { errnoOf, PgorbitError } from '../../system/errors.ts';
+import { errnoOf, messageOf, PgorbitError } from '../../system/errors.ts';
 import { type Lsn, formatLsn, minLsn, parseLsn, segmentEnd } from '../../system/lsn.ts';
 import type { WalPoint } from '../../wal/history.ts';
 import { oneRow } from '../../wal/receive.ts';
@@ -353,7 +353,7 @@ function explain(error: unknown, dir: string, where: string, signal: AbortSignal
     );
   }
   if (error instanceof PgorbitError) return error;
-  const message = error instanceof Error ? error.message : String(error);
+  const message = messageOf(error);
   if (code === 'EACCES' || code === 'EPERM' || code === 'EROFS')
     return new PgorbitError('permission', `could not write to ${dir}: ${message}`, {
       cause: error,

@@ -2,7 +2,7 @@
  * Reads from the running primary over SQL (like libpq_source.c of pg_rewind). All errors are
  * PgorbitError.
  */
-import { PgorbitError } from '../../system/errors.ts';
+import { messageOf, PgorbitError } from '../../system/errors.ts';
 import { type TimelineHistory, historyFileName, parseHistory } from '../../wal/history.ts';
 import { type Lsn, formatLsn, parseLsn, segmentOffset } from '../../system/lsn.ts';
 import { LONG_HEADER, SHORT_HEADER, WAL_PAGE } from '../../wal/page.ts';
@@ -209,7 +209,7 @@ export class RewindSource {
       if (cause instanceof PgorbitError) throw cause;
       throw new PgorbitError(
         'postgres-failed',
-        `could not read from ${this.name}: ${cause instanceof Error ? cause.message : String(cause)}`,
+        `could not read from ${this.name}: ${messageOf(cause)}`,
         { hint: 'look at its log', cause },
       );
     }

@@ -1,4 +1,5 @@
 /** What restores of backups need on their disks (model/space.ts). */
+import { ifDamaged } from '../../backup/info.ts';
 import { type Omission, withoutOmitted } from '../../backup/restore/partial.ts';
 import { boundReplay, measureReplay, type ReplaySpace } from '../../backup/restore/replay-space.ts';
 import { isLocal } from '../../backup/restore/restore.ts';
@@ -16,7 +17,6 @@ import {
   shortageOf,
   withSpare,
 } from '../../model/space.ts';
-import { hasCode } from '../../system/errors.ts';
 import { bytesOf, type StoredBackup } from '../stored.ts';
 import type { Store } from '../../backup/store.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
@@ -107,10 +107,7 @@ export async function requireRoomFor(
       omission: one.omission,
       signal,
       onProgress: (segments) => progress.detail(`${segments} segments read`),
-    }).catch((error: unknown) => {
-      if (hasCode(error, 'backup-damaged', 'wal-invalid')) return null;
-      throw error;
-    });
+    }).catch(ifDamaged(null));
     if (space !== null) needs.push(...needsOf(one, verdict, space));
   }
   requireRoom(work, needs, advice);

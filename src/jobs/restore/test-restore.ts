@@ -16,7 +16,7 @@ import type { Engine } from '../../engine/find.ts';
 import type { DrillCheck } from '../../model/report.ts';
 import type { EngineSpec } from '../../model/spec.ts';
 import { postgresAccount, type Account } from '../../system/account.ts';
-import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
+import { hasCode, ifCode, PgorbitError, toReport } from '../../system/errors.ts';
 import { reach, release } from '../../system/reach.ts';
 import { Interrupted, type Control } from '../../common/control.ts';
 import { readApplied } from '../../common/client/admin.ts';
@@ -55,10 +55,7 @@ const RECORD = 'test-restore.json';
 
 /** The last test restore of a database system; null if there was none, or its record is damaged. */
 export async function lastTest(system: SystemFolder): Promise<TestRecord | null> {
-  const text = await system.store.get(system.key(RECORD)).catch((error: unknown) => {
-    if (hasCode(error, 'backup-damaged')) return null;
-    throw error;
-  });
+  const text = await system.store.get(system.key(RECORD)).catch(ifCode(null, 'backup-damaged'));
   return text === null ? null : decodeIfSound(TEST_RESTORE, text, system.path(RECORD));
 }
 

@@ -10,7 +10,7 @@ import { relativesOf } from '../../backup/succession.ts';
 import { chainOf } from '../../backup/verify.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 import type { RecoveryWindow, Rehearsal, Restorable, Span } from '../../model/recovery.ts';
-import { hasCode } from '../../system/errors.ts';
+import { ifCode } from '../../system/errors.ts';
 import { type Lsn, parseLsn } from '../../system/lsn.ts';
 import { isAncestor } from '../../wal/history.ts';
 import { roomForBackup } from './room.ts';
@@ -40,10 +40,9 @@ export async function readWindow(
     SystemFolder.of(store, cluster, group, whose.systemIdentifier).name,
   );
   // The WAL that it promises is then certainly in the listing.
-  const complete = await readComplete(system).catch((error: unknown) => {
-    if (!hasCode(error, 'backup-damaged', 'state-corrupt')) throw error;
-    return null;
-  });
+  const complete = await readComplete(system).catch(
+    ifCode(null, 'backup-damaged', 'state-corrupt'),
+  );
   const { backups, damaged } = await listSystems([system]);
   const infos = backups.map(({ info }) => info);
   const datanodes = isSharded ? await readDatanodes(system, infos) : [];

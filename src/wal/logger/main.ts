@@ -7,7 +7,7 @@ import { mkdirSync, readFileSync } from '../../system/paths/fs.ts';
 import { giveUpRoot } from '../../system/give-up-root.ts';
 import { claimFolder } from '../../system/companion.ts';
 import { endWith, log } from '../../system/companion-log.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { messageOf, PgorbitError } from '../../system/errors.ts';
 import { parseVerifier, verifiersOf } from '../../wire/scram.ts';
 import { ControlServer } from './control.ts';
 import { LOGGER_DEFAULTS, Logger } from './logger.ts';
@@ -20,7 +20,7 @@ function read(file: string): LoggerFile {
   } catch (error) {
     throw new PgorbitError(
       'usage',
-      `cannot read the logger's configuration ${file}: ${error instanceof Error ? error.message : String(error)}`,
+      `cannot read the logger's configuration ${file}: ${messageOf(error)}`,
       { cause: error },
     );
   }

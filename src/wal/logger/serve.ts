@@ -4,7 +4,7 @@
  */
 import { once } from 'node:events';
 import { type Socket, createServer } from 'node:net';
-import { PgorbitError, errnoOf } from '../../system/errors.ts';
+import { messageOf, PgorbitError, errnoOf } from '../../system/errors.ts';
 import { Bell } from '../../system/lifecycle.ts';
 import {
   INT8_OID,
@@ -422,5 +422,5 @@ class Session {
 function toClientError(error: unknown): ClientError {
   if (error instanceof ClientError) return error;
   if (error instanceof PgorbitError) return new ClientError('08P01', error.message);
-  return new ClientError('XX000', error instanceof Error ? error.message : String(error));
+  return new ClientError('XX000', messageOf(error));
 }

@@ -1,4 +1,5 @@
 /** Asks one server on behalf of all browsers, and only when one of them wants to know. */
+import { messageOf } from '../../../system/errors.ts';
 
 /** A server is asked at most this often. */
 export const EVERY_MS = 5_000;
@@ -58,7 +59,7 @@ export class Probe<T> {
     this.#askedAt = performance.now();
     const heard = await read().then(
       (value): Heard<T> => ({ value, ageMs: 0, rate: this.#rateOf(value), error: null }),
-      (error: unknown) => unheard(error instanceof Error ? error.message : String(error)),
+      (error: unknown) => unheard(messageOf(error)),
     );
     this.#last = { at: performance.now(), heard };
     this.#isBusy = false;
