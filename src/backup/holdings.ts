@@ -1,6 +1,5 @@
 /** Reads what a repository has of one database system, for retention and for the schedule. */
 import { PRUNED, type BackupInfo } from '../contract/backups.ts';
-import { decodeText } from '../contract/format.ts';
 import { hasCode, type PgorbitError } from '../system/errors.ts';
 import { formatLsn, type Lsn, parseLsn, parseSegmentName } from '../system/lsn.ts';
 import {
@@ -135,8 +134,7 @@ const PRUNED_FILE = 'pruned.json';
 
 /** For each timeline, the position before which its archived WAL has been removed on purpose. */
 export async function readHorizon(system: SystemFolder): Promise<Map<number, Lsn>> {
-  const text = await system.store.get(system.key(PRUNED_FILE));
-  const ends = text === null ? [] : decodeText(PRUNED, text, system.path(PRUNED_FILE)).before;
+  const ends = (await system.document(PRUNED, PRUNED_FILE))?.before ?? [];
   return new Map(ends.map(({ timeline, lsn }) => [timeline, parseLsn(lsn)]));
 }
 

@@ -3,7 +3,6 @@
  * folder in a repository. Only the cluster that owner.json names writes there.
  */
 import { OWNER, type Owner } from '../contract/backups.ts';
-import { decodeText } from '../contract/format.ts';
 import type { LockOut } from '../model/lock-out.ts';
 import type { ClusterRef } from '../model/report.ts';
 import { PgorbitError } from '../system/errors.ts';
@@ -21,10 +20,8 @@ export interface Writer {
 }
 
 /** Null if no cluster has claimed the folder. */
-export async function readOwner(system: SystemFolder): Promise<Owner | null> {
-  const text = await system.store.get(system.key(FILE));
-  return text === null ? null : decodeText(OWNER, text, system.path(FILE));
-}
+export const readOwner = (system: SystemFolder): Promise<Owner | null> =>
+  system.document(OWNER, FILE);
 
 const encode = (owner: Owner): Buffer => Buffer.from(`${JSON.stringify(owner)}\n`);
 

@@ -3,7 +3,6 @@
  * without reading the WAL.
  */
 import { RESTORE_POINT, type StoredPoint } from '../contract/backups.ts';
-import { decodeText } from '../contract/format.ts';
 import { eachOf } from '../system/each-of.ts';
 import { formatLsn, type Lsn, parseLsn, segmentName } from '../system/lsn.ts';
 import type { RestorePoint } from '../wal/restore-points.ts';
@@ -33,13 +32,10 @@ async function filesOf(system: SystemFolder): Promise<string[]> {
 /** From old to new. A damaged file is left out, because the WAL itself still has the point. */
 export async function readPoints(system: SystemFolder): Promise<StoredPoint[]> {
   const points: StoredPoint[] = [];
-  const read = async (file: string): Promise<void> => {
-    const text = await system.store.get(system.key(FOLDER, file));
-    if (text !== null) points.push(decodeText(RESTORE_POINT, text, system.path(FOLDER, file)));
-  };
-  await eachOf(await filesOf(system), system.store.atOnce, (file) =>
-    read(file).catch(ifDamaged(undefined)),
-  );
+  await eachOf(await filesOf(system), system.store.atOnce, async (file) => {
+    const point = await system.document(RESTORE_POINT, FOLDER, file).catch(ifDamaged(null));
+    if (point !== null) points.push(point);
+  });
   // A new timeline begins with a copy of its parent's last segment.
   points.sort((a, b) => b.timeline - a.timeline);
   const distinct = new Map(points.map((one) => [`${one.lsn} ${one.at}`, one]));

@@ -28,7 +28,7 @@ import { findUnfinished } from './pack/unfinished.ts';
 import { decompress, isCompressed, NotZstd } from './pack/zstd.ts';
 import type { Held, Store } from './store.ts';
 import { REPOSITORY_MARK, type BackupInfo } from '../contract/backups.ts';
-import { decodeText } from '../contract/format.ts';
+import { decodeText, type Format } from '../contract/format.ts';
 import { afterRemoval } from './lock.ts';
 
 export const MARK = 'pgorbit-backups.json';
@@ -162,6 +162,12 @@ export class SystemFolder {
 
   path(...parts: string[]): string {
     return this.store.path(this.key(...parts));
+  }
+
+  /** Reads and decodes a document in this folder. Null if it does not exist. */
+  async document<T>(of: Format<T>, ...parts: string[]): Promise<T | null> {
+    const text = await this.store.get(this.key(...parts));
+    return text === null ? null : decodeText(of, text, this.path(...parts));
   }
 
   dataKey(label: string): string {

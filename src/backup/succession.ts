@@ -4,7 +4,6 @@
  * alone says which system the group had at a time.
  */
 import { SUCCESSIONS } from '../contract/backups.ts';
-import { decodeText } from '../contract/format.ts';
 import type { Succession } from '../model/upgrade.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { writeComplete } from './archive/complete.ts';
@@ -23,8 +22,7 @@ const sibling = ({ store, name }: SystemFolder, identifier: string): SystemFolde
 
 /** From old to new. */
 async function readSuccessions(system: SystemFolder): Promise<Succession[]> {
-  const text = await system.store.get(system.key(FILE));
-  return text === null ? [] : decodeText(SUCCESSIONS, text, system.path(FILE)).successions;
+  return (await system.document(SUCCESSIONS, FILE))?.successions ?? [];
 }
 
 /** The system that the group had at this time; null if it has never had another one. Pure. */

@@ -12,7 +12,6 @@ import type { SystemFolder } from '../repository.ts';
 import { type ArchiveSource, withSource } from './session.ts';
 import type { ArchiveWriter } from './writer.ts';
 import { COMPLETE, type Complete } from '../../contract/backups.ts';
-import { decodeText } from '../../contract/format.ts';
 
 const FILE = 'complete.json';
 const EVERY_MS = 15_000;
@@ -21,10 +20,8 @@ const SILENT_MS = 4 * EVERY_MS;
 const LOOK_MS = 200;
 const TIMEOUT_MS = 5_000;
 
-export async function readComplete(system: SystemFolder): Promise<Complete | null> {
-  const text = await system.store.get(system.key(FILE));
-  return text === null ? null : decodeText(COMPLETE, text, system.path(FILE));
-}
+export const readComplete = (system: SystemFolder): Promise<Complete | null> =>
+  system.document(COMPLETE, FILE);
 
 /**
  * Waits until the archive has all commits up to `time`, if that has passed and the archiver is at

@@ -4,12 +4,12 @@
  * also contains the authority's private key, `ca.key`.
  */
 import { join } from 'node:path';
+import { readDocument } from '../../contract/read-document.ts';
 import { mkdir, readFile, rm } from '../../system/paths/fs.ts';
 import { errnoOf, PgorbitError, hasCode } from '../../system/errors.ts';
-import { readText, writeDurably } from '../../system/durable.ts';
+import { writeDurably } from '../../system/durable.ts';
 import { type Authority, authorityFrom, type Identity } from './ca.ts';
 import { refuseInvalid } from './validity.ts';
-import { decodeText } from '../../contract/format.ts';
 import { PENDING_IDENTITY } from '../../contract/home.ts';
 
 const CA_CERT = 'ca.crt';
@@ -43,9 +43,7 @@ export async function writeIdentity(dir: string, identity: Identity): Promise<vo
  */
 export async function readIdentity(dir: string): Promise<Identity> {
   const [ca, cert, key] = await Promise.all([CA_CERT, CERT, KEY].map((name) => readPem(dir, name)));
-  const file = join(dir, PENDING);
-  const text = await readText(file);
-  const pending = text === null ? {} : decodeText(PENDING_IDENTITY, text, file);
+  const pending = await readDocument(PENDING_IDENTITY, join(dir, PENDING));
   return { ca: ca!, cert: cert!, key: key!, ...pending };
 }
 

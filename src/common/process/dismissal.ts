@@ -1,9 +1,9 @@
 /** The file that keeps the agent of a removed or replaced host from starting again. */
 import { join } from 'node:path';
-import { decodeText } from '../../contract/format.ts';
 import { NOTICE } from '../../contract/home.ts';
+import { readDocument } from '../../contract/read-document.ts';
 import type { Notice } from '../../model/agents.ts';
-import { readText, writeDurably } from '../../system/durable.ts';
+import { writeDurably } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { agentDir, hostDir } from '../../system/home.ts';
 
@@ -21,9 +21,8 @@ export const keepNotice = (place: HostPlace, notice: Notice): Promise<void> =>
 
 /** Why the agent of this host must not start; null if it may. */
 export async function dismissalOf(place: HostPlace): Promise<PgorbitError | null> {
-  const file = noticeFile(place);
-  const text = await readText(file);
-  return text === null ? null : dismissal(place, decodeText(NOTICE, text, file));
+  const notice = await readDocument(NOTICE, noticeFile(place));
+  return notice === null ? null : dismissal(place, notice);
 }
 
 export const dismissal = ({ home, cluster }: HostPlace, notice: Notice): PgorbitError =>

@@ -5,15 +5,15 @@
  * branch.json is written before anything that it names is created, and deleted last.
  */
 import { dirname, join } from 'node:path';
+import { readDocument } from '../../contract/read-document.ts';
 import type { EventKind } from '../../system/event-kinds.ts';
 import { mkdir, readdir } from '../../system/paths/fs.ts';
 import { Copy } from '../../backup/copy/copy.ts';
 import { cutOff } from '../../backup/copy/cut-off.ts';
 import { BRANCH, type BranchFile } from '../../contract/copies.ts';
-import { decodeText } from '../../contract/format.ts';
 import type { BranchStatus } from '../../model/branch.ts';
 import { engineOf } from '../../model/upgrade.ts';
-import { exists, readText, writeDurably } from '../../system/durable.ts';
+import { exists, writeDurably } from '../../system/durable.ts';
 import { hasCode, isFull, PgorbitError, toReport, type ErrorReport } from '../../system/errors.ts';
 import { removeTree } from '../../system/files.ts';
 import { memberDir, volumeMemberDir } from '../../system/home.ts';
@@ -38,10 +38,8 @@ const INTERRUPTED: ErrorReport = {
 };
 
 /** Null if the creation or the removal of this home was interrupted. */
-export async function readBranch(homeDir: string): Promise<BranchFile | null> {
-  const text = await readText(join(homeDir, FILE));
-  return text === null ? null : decodeText(BRANCH, text, join(homeDir, FILE));
-}
+export const readBranch = (homeDir: string): Promise<BranchFile | null> =>
+  readDocument(BRANCH, join(homeDir, FILE));
 
 export class Branch {
   readonly #context: BranchContext;

@@ -3,13 +3,13 @@
  * repeat it.
  */
 import { join } from 'node:path';
+import { readDocument } from '../../contract/read-document.ts';
 import { rename, writeFile } from '../../system/paths/fs.ts';
 import type { DataLook } from '../../engine/data-directory.ts';
 import { readText, TEMPORARY } from '../../system/durable.ts';
 import { replaceFile } from '../../system/files.ts';
 import type { ProcessId } from '../../system/proc.ts';
 import { RUNTIME, type Runtime } from '../../contract/member-files.ts';
-import { decodeText } from '../../contract/format.ts';
 import { hasCode } from '../../system/errors.ts';
 import { withReserve } from '../../system/reserve.ts';
 
@@ -37,10 +37,7 @@ export const runtimeFile = (homeDir: string): string => join(homeDir, 'runtime.j
  * @throws `state-corrupt` if the file is damaged: it may have said that the data have diverged
  */
 export async function readRuntime(homeDir: string): Promise<Runtime> {
-  const text = await readText(runtimeFile(homeDir));
-  return text === null
-    ? { restarts: 0, incarnation: 0 }
-    : decodeText(RUNTIME, text, runtimeFile(homeDir));
+  return (await readDocument(RUNTIME, runtimeFile(homeDir))) ?? { restarts: 0, incarnation: 0 };
 }
 
 /**

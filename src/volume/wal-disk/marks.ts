@@ -14,8 +14,9 @@
  * look like WAL that ends there.
  */
 import { basename, dirname, join } from 'node:path';
-import { decodeIfSound, decodeText } from '../../contract/format.ts';
+import { decodeIfSound } from '../../contract/format.ts';
 import { WAL_MARK, WAL_PLACE, type WalFolder, type WalPlace } from '../../contract/member-files.ts';
+import { readDocument } from '../../contract/read-document.ts';
 import { BAD_DATA } from '../../model/repair.ts';
 import { readText, writeDurably } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -32,10 +33,8 @@ export const walIn = (folder: WalFolder | null): string | null =>
   folder && join(folder.path, 'pg_wal');
 
 /** Null if pgorbit has not moved the WAL of this member's folder. */
-export async function readPlace(dir: string): Promise<WalPlace | null> {
-  const text = await readText(join(dir, WAL_FILE));
-  return text === null ? null : decodeText(WAL_PLACE, text, join(dir, WAL_FILE));
-}
+export const readPlace = (dir: string): Promise<WalPlace | null> =>
+  readDocument(WAL_PLACE, join(dir, WAL_FILE));
 
 export const writePlace = (dir: string, place: WalPlace): Promise<void> =>
   writeDurably(join(dir, WAL_FILE), `${JSON.stringify(place)}\n`, { mode: 0o644 });
