@@ -7,6 +7,7 @@ import { isAbsolute, join } from 'node:path';
 import type { ConnectionOptions } from 'node:tls';
 import { Client, DatabaseError, type ClientConfig } from 'pg';
 import { errnoOf, PgorbitError, type ErrorReport } from '../system/errors.ts';
+import { withTimeout } from '../system/wait.ts';
 import { sslRequest } from '../wire/frontend.ts';
 import type { LateLogins } from '../wire/late-logins.ts';
 import {
@@ -148,33 +149,20 @@ export class SqlSession {
     const { client, simple } = await pending;
     this.#target.onQuery?.();
     const timeoutMs = options.timeoutMs ?? QUERY_TIMEOUT_MS;
-    let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<never>((_, reject) => {
-      timer = setTimeout(() => {
-        reject(
-          new PgorbitError(
-            'timed-out',
-            `The server at ${this.#target.host}:${this.#target.port} did not answer within ${timeoutMs} ms.`,
-          ),
-        );
-      }, timeoutMs);
-    });
+    const late = `The server at ${this.#target.host}:${this.#target.port} did not answer within ${timeoutMs} ms.`;
     const answer = simple
       ? client.query<T>(withParameters(text, params))
       : client.query<T>({ text, values: [...params], name: options.name });
     try {
-      return (await Promise.race([answer, late])).rows;
+      return (await withTimeout(answer, timeoutMs, late)).rows;
     } catch (error) {
       if (error instanceof PgorbitError) {
-        answer.catch(() => undefined); // The caller gets the timeout instead.
         this.#drop(pending);
         const { plain, lateLogins } = this.#target;
         if (plain !== true || lateLogins === undefined) cut(client);
         else lateLogins.keep(this.#target, client.connection.stream as Socket, answer);
       }
       throw error;
-    } finally {
-      clearTimeout(timer);
     }
   }
 

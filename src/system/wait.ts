@@ -1,4 +1,5 @@
 /** Waiting for a condition, and between attempts. */
+import { PgorbitError } from './errors.ts';
 import { sleep } from './lifecycle.ts';
 
 /**
@@ -14,6 +15,14 @@ export async function until(
   for (const end = performance.now() + withinMs; !(await holds()); await sleep(pauseMs, signal))
     if (performance.now() > end || signal?.aborted) return false;
   return true;
+}
+
+/** Throws `timed-out` with `message` if `work` takes longer than `ms`. The work is not stopped. */
+export function withTimeout<T>(work: Promise<T>, ms: number, message: string): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => reject(new PgorbitError('timed-out', message)), ms);
+    work.finally(() => clearTimeout(timer)).then(resolve, reject);
+  });
 }
 
 /** The pause after a number of failures in a row. Each failure doubles it, up to the limit. */

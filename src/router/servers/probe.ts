@@ -4,6 +4,7 @@
  */
 import { PgorbitError } from '../../system/errors.ts';
 import { parseLsn, type Lsn } from '../../system/lsn.ts';
+import { withTimeout } from '../../system/wait.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
 import type { Backend } from './backend.ts';
@@ -259,10 +260,5 @@ export class Probe {
 }
 
 /** @throws PgorbitError `timed-out` */
-function within<T>(ms: number, work: Promise<T>): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const late = (): void => reject(new PgorbitError('timed-out', 'the server does not answer'));
-    const timer = setTimeout(late, ms);
-    work.finally(() => clearTimeout(timer)).then(resolve, reject);
-  });
-}
+const within = <T>(ms: number, work: Promise<T>): Promise<T> =>
+  withTimeout(work, ms, 'the server does not answer');
