@@ -2,7 +2,8 @@
 import { describe, expect, it } from 'vitest';
 import { setSetting } from './edit.ts';
 import { decodeManifest } from './file.ts';
-import { formatErrors, loadManifest } from './load.ts';
+import { formatErrors } from './format.ts';
+import { loadManifest } from './load.ts';
 
 const CLEAN = `# my shop
 cluster: shop

@@ -1,6 +1,7 @@
 import { readFileSync, readdirSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { formatErrors, loadManifest, type CheckSetting } from './load.ts';
+import { formatErrors } from './format.ts';
+import { loadManifest, type CheckSetting } from './load.ts';
 
 // Each testdata/x.yaml is an invalid manifest, and testdata/x.txt has the expected errors. After an
 // intended change of a message, run `npx vitest run --update src/manifest/golden.test.ts` and

@@ -13,10 +13,8 @@ import type { CheckSetting } from './check-input.ts';
 import { canonical } from './spelling.ts';
 import { checkStructure } from './structure.ts';
 
-export type { Manifest } from './schema.ts';
 export type { ManifestError } from './problem.ts';
 export type { CheckSetting };
-export { formatErrors } from './format.ts';
 
 export interface LoadOptions {
   /** The name of the file in messages. */

@@ -1,7 +1,8 @@
 import { expect, it } from 'vitest';
 import type { ClusterSpec } from '../model/spec.ts';
 import { diffSpecs, formatChanges } from './diff.ts';
-import { formatErrors, loadManifest } from './load.ts';
+import { formatErrors } from './format.ts';
+import { loadManifest } from './load.ts';
 
 const REST =
   'cluster: shop\nhosts: { h1: 127.0.0.1 }\ngroups: { main: { storage: local, members: { n1: primary } } }\n';

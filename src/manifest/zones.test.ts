@@ -2,7 +2,8 @@ import { expect, it } from 'vitest';
 import type { ClusterSpec } from '../model/spec.ts';
 import { diffSpecs } from './diff.ts';
 import { addHost } from './edit.ts';
-import { formatErrors, loadManifest } from './load.ts';
+import { formatErrors } from './format.ts';
+import { loadManifest } from './load.ts';
 
 const manifest = (more: string): string =>
   `cluster: shop\nhosts:\n  h1: { address: 127.0.0.1${more} }\ngroups: { main: { storage: local, members: { n1: primary } } }\n`;

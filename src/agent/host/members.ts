@@ -120,6 +120,9 @@ interface Running extends HostedMember {
   life: Lifecycle;
 }
 
+const notHere = (group: string, name: string, host: string): PgorbitError =>
+  new PgorbitError('no-such-member', `${name} of group ${group} does not run on ${host}`);
+
 export class HostMembers {
   readonly #options: HostMembersOptions;
   readonly #lostClients = new LostClients();
@@ -526,11 +529,7 @@ export class HostMembers {
     this.#detaching.signal.throwIfAborted();
     const key = `${group}/${name}`;
     const running = await this.#begun(group, name);
-    if (running === undefined)
-      throw new PgorbitError(
-        'no-such-member',
-        `${name} of group ${group} does not run on ${this.#options.host}`,
-      );
+    if (running === undefined) throw notHere(group, name, this.#options.host);
     const { place, postgres, owner: present, life } = running;
     const { cluster, secrets } = this.#options.view;
     const record = this.#options.view.groups.get(group)?.record;
@@ -617,11 +616,7 @@ export class HostMembers {
   ): Promise<DrillResult> {
     const key = `${group}/${name}`;
     const postgres = this.#running.get(key)?.postgres ?? null;
-    if (postgres === null)
-      throw new PgorbitError(
-        'no-such-member',
-        `${name} of group ${group} does not run on ${this.#options.host}`,
-      );
+    if (postgres === null) throw notHere(group, name, this.#options.host);
     if (postgres.orders.record.role !== 'standby')
       throw new PgorbitError('usage', `${name} is not a standby`);
     if (postgres.observation?.inRecovery !== true)

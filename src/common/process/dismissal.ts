@@ -6,26 +6,21 @@ import type { Notice } from '../../model/agents.ts';
 import { writeDurably } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { agentDir, hostDir } from '../../system/home.ts';
+import type { AgentName } from './systemd.ts';
 
-interface HostPlace {
-  home: string;
-  cluster: string;
-  host: string;
-}
-
-const noticeFile = ({ home, cluster, host }: HostPlace): string =>
+const noticeFile = ({ home, cluster, host }: AgentName): string =>
   join(agentDir(home, cluster, host), 'dismissed.json');
 
-export const keepNotice = (place: HostPlace, notice: Notice): Promise<void> =>
+export const keepNotice = (place: AgentName, notice: Notice): Promise<void> =>
   writeDurably(noticeFile(place), `${JSON.stringify(notice, null, 2)}\n`);
 
 /** Why the agent of this host must not start; null if it may. */
-export async function dismissalOf(place: HostPlace): Promise<PgorbitError | null> {
+export async function dismissalOf(place: AgentName): Promise<PgorbitError | null> {
   const notice = await readDocument(NOTICE, noticeFile(place));
   return notice === null ? null : dismissal(place, notice);
 }
 
-export const dismissal = ({ home, cluster }: HostPlace, notice: Notice): PgorbitError =>
+export const dismissal = ({ home, cluster }: AgentName, notice: Notice): PgorbitError =>
   new PgorbitError(
     'host-removed',
     `this machine is no longer host ${notice.host} of cluster ${cluster}: the host was ${notice.replaced ? 'replaced' : 'removed'} at ${notice.at}, so its servers and routers are stopped`,

@@ -16,7 +16,7 @@ import { readIdentity } from '../identity/files.ts';
 import { dismissalOf } from './dismissal.ts';
 import { endKeepers } from './keeper.ts';
 import { type AgentProcess, runningAgent } from './pid-file.ts';
-import { findUnit, type LoadedUnit, mayControl, startUnit } from './systemd.ts';
+import { type AgentName, findUnit, type LoadedUnit, mayControl, startUnit } from './systemd.ts';
 import { RpcClient } from '../rpc/client.ts';
 import { withFile } from '../../system/durable.ts';
 import { isOlder, RELEASE } from '../../contract/release.ts';
@@ -24,10 +24,7 @@ import { until } from '../../system/wait.ts';
 
 export { runningAgent } from './pid-file.ts';
 
-export interface LaunchOptions {
-  home: string;
-  cluster: string;
-  host: string;
+export interface LaunchOptions extends AgentName {
   /** How long to wait until the agent answers, in milliseconds; default 20 s. */
   timeoutMs?: number;
   /** Node's arguments that run another program in place of the agent, for tests. */
@@ -222,9 +219,7 @@ async function start(
 }
 
 /** The command line that starts an agent. */
-export function agentCommand(
-  options: Pick<LaunchOptions, 'home' | 'cluster' | 'host' | 'entry'>,
-): string[] {
+export function agentCommand(options: LaunchOptions): string[] {
   return [
     process.execPath,
     ...NODE_FLAGS,

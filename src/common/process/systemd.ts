@@ -7,7 +7,7 @@ import { run } from '../../system/programs.ts';
 
 export type Manager = '--system' | '--user';
 
-interface AgentName {
+export interface AgentName {
   home: string;
   cluster: string;
   host: string;

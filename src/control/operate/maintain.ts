@@ -1,5 +1,6 @@
 /** Pauses and resumes a cluster, and stops and starts its members. Each waits for its effect. */
 import { isUp } from '../../decide/cluster/health.ts';
+import { answers } from '../../decide/cluster/lost-hosts.ts';
 import { pauseWarnings } from '../../decide/cluster/maintenance.ts';
 import { chooseMember } from '../../decide/cluster/names.ts';
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../model/api.ts';
@@ -21,9 +22,6 @@ export interface Maintained {
   message: string;
   status: StatusDocument;
 }
-
-const answers = ({ agents }: StatusDocument, host: string): boolean =>
-  agents.some((agent) => agent.host === host && agent.state !== 'unreachable');
 
 /** Returns when every agent that answers has confirmed the pause. */
 export function pause(control: Control): Promise<Maintained> {

@@ -4,6 +4,7 @@ import { checkSetting } from '../../engine/settings.ts';
 import type { ClusterDocument, ClusterEdit, NewMember, StatusDocument } from '../../model/api.ts';
 import type { Edited } from '../../model/change.ts';
 import { countErrors, formatErrors } from '../../manifest/format.ts';
+import { isObject } from '../../model/schema.ts';
 import { isGroupKey, type ClusterSpec, type MemberSpec } from '../../model/spec.ts';
 import {
   addHost,
@@ -168,10 +169,10 @@ function keep(settled: unknown, before: unknown, after: unknown): unknown {
   // A role keeps the path of its password file when another role is added.
   if (Array.isArray(settled) && Array.isArray(before) && Array.isArray(after))
     return after.map((one: unknown) => {
-      const at = isRecord(one) ? before.findIndex((old) => isDeepStrictEqual(old, one)) : -1;
+      const at = isObject(one) ? before.findIndex((old) => isDeepStrictEqual(old, one)) : -1;
       return structuredClone(settled[at] ?? one);
     });
-  if (!isRecord(settled) || !isRecord(before) || !isRecord(after)) return after;
+  if (!isObject(settled) || !isObject(before) || !isObject(after)) return after;
   return Object.fromEntries(
     Object.entries(after).map(([key, value]) => [
       key,
@@ -179,9 +180,6 @@ function keep(settled: unknown, before: unknown, after: unknown): unknown {
     ]),
   );
 }
-
-const isRecord = (value: unknown): value is Record<string, unknown> =>
-  typeof value === 'object' && value !== null && !Array.isArray(value);
 
 const memberSpec = (wanted: NewMember & { name: string; host: string }): MemberSpec => ({
   name: wanted.name,

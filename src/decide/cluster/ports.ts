@@ -146,18 +146,8 @@ export interface OpenPort {
   address: string;
 }
 
-export function openPorts(spec: ClusterSpec): OpenPort[] {
-  return Object.values(spec.groups).flatMap((group) =>
-    Object.values(group.members)
-      .filter((member) => member.port === null)
-      .map((member) => ({
-        group: group.name,
-        member: member.name,
-        host: member.host,
-        address: spec.hosts[member.host]?.address ?? '127.0.0.1',
-      })),
-  );
-}
+export const openPorts = (spec: ClusterSpec): OpenPort[] =>
+  newMembers(null, spec).flatMap(({ port, ...member }) => (port === null ? member : []));
 
 type ProxyPort = Omit<MonitoringPort, 'from' | 'assign'> & Pick<Proxy, 'kind'>;
 

@@ -4,6 +4,7 @@
  * that the clone starts quickly. After the clone, the marker file is completed, so that only a
  * complete clone counts.
  */
+import { inSession } from '../../../engine/sql.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import type { Endpoint, Goal } from '../../../model/record.ts';
 import type { Cloner } from '../../storage/storage.ts';
@@ -123,10 +124,5 @@ async function makeStandby(member: Member, label: string | null): Promise<void> 
 }
 
 export async function makeSlotOn(member: Member, upstream: Endpoint, slot: string): Promise<void> {
-  const session = member.connections.to(upstream);
-  try {
-    await session.makeSlot(slot);
-  } finally {
-    await session.close();
-  }
+  await inSession(member.connections.to(upstream), (session) => session.makeSlot(slot));
 }
