@@ -9,7 +9,7 @@ import { noteAbandonment } from '../backup/restore/straighten.ts';
 import { serverChildren } from '../engine/children.ts';
 import { openDataDirectory } from '../engine/data-directory.ts';
 import { diskUsageTask, type UsageFolders } from '../engine/disk-usage.ts';
-import type { DiskUsage } from '../model/disk.ts';
+import type { DiskSpace, DiskUsage } from '../model/disk.ts';
 import { fence, type FenceResult } from '../engine/fence.ts';
 import {
   continuePostgres,
@@ -106,7 +106,6 @@ import {
   removeFormer,
   settleMove,
 } from '../volume/wal-disk/move.ts';
-import type { DiskSpace } from '../model/disk.ts';
 
 const kept = new KeptReads();
 

@@ -24,7 +24,7 @@ import { declaresAny } from '../../model/declared.ts';
 import { readPasswordFiles } from './password-files.ts';
 import type { NewBackup, NewDatabase } from '../../model/requests.ts';
 import { requireRelease } from '../../contract/release.ts';
-import { pendingRestarts } from '../../decide/cluster/health.ts';
+import { isUnheard, pendingRestarts } from '../../decide/cluster/health.ts';
 import { previewOf } from './preview.ts';
 import { shownChange } from '../../manifest/change.ts';
 import { previewDeclared } from './statements.ts';
@@ -48,7 +48,6 @@ import { type Present, readInForce, readPresent, refuseForeign, specInForce } fr
 import { connectionWarnings } from '../../manifest/connections.ts';
 import { accessWarnings } from '../../manifest/access.ts';
 import type { ChangePlan, ChangeRequest } from '../../common/api/calls/change.ts';
-import { isUnheard } from '../../decide/cluster/health.ts';
 import { isGroupKey } from '../../model/spec.ts';
 
 /** Enough for every operation except the copying of a large database. */

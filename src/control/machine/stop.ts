@@ -15,7 +15,7 @@ import type { ClusterSpec } from '../../model/spec.ts';
 import { agentDir, clusterDir } from '../../system/home.ts';
 import { withLock } from '../change/lock.ts';
 import { dismiss } from '../hosts/remote-hosts.ts';
-import { placeIn } from '../../common/storage.ts';
+import { ownFolders, placeIn } from '../../common/storage.ts';
 import { CONTROL_HOSTS } from '../../model/agents.ts';
 import { volumesOf } from '../../contract/volumes.ts';
 import type { ClusterFile } from '../../contract/home.ts';
@@ -31,7 +31,6 @@ import { endStarting } from '../../common/process/starting.ts';
 import { readApplied, readCluster } from '../../common/client/admin.ts';
 import { Cluster, clusterName, runningHosts } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
-import { ownFolders } from '../../common/storage.ts';
 import { names } from '../../common/client/files.ts';
 import { askOwnAgent, ownAgents } from '../../common/client/joined.ts';
 

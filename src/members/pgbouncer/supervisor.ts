@@ -3,8 +3,7 @@
  * time limit, so this process follows the topology, and outlives the agent.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { PgBouncerConfig } from '../../contract/router.ts';
-import type { PgBouncerState } from '../../contract/router.ts';
+import type { PgBouncerConfig, PgBouncerState } from '../../contract/router.ts';
 import { FAILOVER_MS } from '../../router/index.ts';
 import { knownIps } from '../../system/addresses.ts';
 import { log } from '../../system/companion-log.ts';

@@ -7,13 +7,12 @@ import { hasProxy } from '../../engine/routed-rules.ts';
 import { trustsRouters } from '../../engine/server-tls.ts';
 import type { Goal } from '../../model/record.ts';
 import type { DerivedSetting } from '../../model/report.ts';
-import { traitsOf } from '../../model/storage.ts';
+import { traitsOf, walRootOf } from '../../model/storage.ts';
 import { configurationOf, keepsLogicalSlots } from './configuration.ts';
 import { knowsRouters } from './credentials.ts';
 import { credentialFiles } from './credential-files.ts';
 import { restoreCommand } from './restore.ts';
 import type { Basics } from '../base.ts';
-import { walRootOf } from '../../model/storage.ts';
 
 /**
  * @param home the member's home folder as seen by PostgreSQL's operating-system user

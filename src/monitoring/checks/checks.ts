@@ -9,8 +9,8 @@ import {
   lagOf,
   serverOf,
   tagsOf,
+  type View,
 } from './view.ts';
-import type { View } from './view.ts';
 
 type Check = (view: View, query: URLSearchParams) => boolean;
 
