@@ -6,13 +6,11 @@
 import { isDeepStrictEqual } from 'node:util';
 import { FileLog } from '../../consensus/log/file-log.ts';
 import { isOlder, RELEASE } from '../../contract/release.ts';
-import { PgorbitError } from '../../system/errors.ts';
 import { raftDir } from '../../system/home.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { Identity } from '../../common/identity/ca.ts';
 import { Seal } from '../../common/identity/seal.ts';
-import { RpcClient, type RpcTarget } from '../../common/rpc/client.ts';
-import { stopAgent, refuseDowngrade } from '../../common/process/launch.ts';
+import { stopAgent, refuseDowngrade, tryAgent } from '../../common/process/launch.ts';
 import { LEADER, runningAgent } from '../../common/process/pid-file.ts';
 import { guardFormer } from '../compat.ts';
 
@@ -46,34 +44,17 @@ export async function takeOver(
   // it succeeds only on the leading agent, in every release.
   const led =
     listens !== null &&
-    (await succeeds({ ...listens, host }, identity, async (client) => {
+    (await tryAgent({ ...listens, host }, identity, async (client) => {
       const { publicKey: seal } = await Seal.open(dir);
       await client.call('POST /v1/announce', { ...listens, seal }, { timeoutMs: ASK_MS });
-    }));
+      return true;
+    })) === true;
   if (listens !== null && isOlder(release, RELEASE))
-    await succeeds({ ...listens, host }, identity, (client) => guardFormer(client, home, ASK_MS));
+    await tryAgent({ ...listens, host }, identity, (client) => guardFormer(client, home, ASK_MS));
   const stopping = stopAgent(dir);
   while ((await runningAgent(dir))?.pid === agent.pid)
     await Promise.race([stopping, sleep(POLL_MS)]);
   // Terms only grow. If the term is still the same, it is the one in which the agent was leading.
   const sameTerm = isDeepStrictEqual(vote, await FileLog.termAndVote(raftDir(dir)));
   return { led: led && sameTerm, current: led || !agent.waitsFor.includes(LEADER) };
-}
-
-/** Runs `work` with a client for the agent. False if the agent refuses a call or does not answer. */
-async function succeeds(
-  target: RpcTarget,
-  identity: Identity,
-  work: (client: RpcClient) => Promise<void>,
-): Promise<boolean> {
-  const client = new RpcClient(target, identity);
-  try {
-    await work(client);
-    return true;
-  } catch (error) {
-    if (error instanceof PgorbitError) return false;
-    throw error;
-  } finally {
-    client.close();
-  }
 }

@@ -17,7 +17,7 @@ import { dismissalOf } from './dismissal.ts';
 import { endKeepers } from './keeper.ts';
 import { type AgentProcess, runningAgent } from './pid-file.ts';
 import { type AgentName, findUnit, type LoadedUnit, mayControl, startUnit } from './systemd.ts';
-import { RpcClient } from '../rpc/client.ts';
+import { RpcClient, type RpcTarget } from '../rpc/client.ts';
 import { withFile } from '../../system/durable.ts';
 import { isOlder, RELEASE } from '../../contract/release.ts';
 import { until } from '../../system/wait.ts';
@@ -239,21 +239,33 @@ export function agentEnv(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   return { ...Object.fromEntries(kept), ...s3VariablesOfAgent(env) };
 }
 
+/** Runs `work` with a client for the agent. Null if the agent refuses a call or does not answer. */
+export async function tryAgent<T>(
+  target: RpcTarget,
+  identity: Identity,
+  work: (client: RpcClient) => Promise<T>,
+): Promise<T | null> {
+  const client = new RpcClient(target, identity);
+  try {
+    return await work(client);
+  } catch (error) {
+    if (error instanceof PgorbitError) return null;
+    throw error;
+  } finally {
+    client.close();
+  }
+}
+
 async function answersPing(
   agent: AgentProcess,
   identity: Identity,
   host: string,
 ): Promise<boolean> {
   if (agent.listens === null) return false;
-  const client = new RpcClient({ ...agent.listens, host }, identity);
-  try {
-    return (await client.call('GET /v1/ping', {}, { timeoutMs: PING_MS })).pid === agent.pid;
-  } catch (error) {
-    if (error instanceof PgorbitError) return false;
-    throw error;
-  } finally {
-    client.close();
-  }
+  const answer = await tryAgent({ ...agent.listens, host }, identity, (client) =>
+    client.call('GET /v1/ping', {}, { timeoutMs: PING_MS }),
+  );
+  return answer?.pid === agent.pid;
 }
 
 const hasEnded = (child: ChildProcess): boolean =>
