@@ -28,6 +28,7 @@ const BENCHES: Record<string, () => Promise<{ bench: Bench }>> = {
   up: () => import('./up.ts'),
   upgrade: () => import('./upgrade.ts'),
   scale: () => import('./scale.ts'),
+  size: () => import('./size.ts'),
   router: () => import('./router.ts'),
   'router-failover': () => import('./router-failover.ts'),
   citus: () => import('./citus.ts'),
