@@ -178,9 +178,15 @@ test('the status reports that all WAL senders are in use', async () => {
   await cluster.waitHealthy({ members: 3 });
 });
 
+test('replicas for which there are no WAL senders are refused', async () => {
+  const { code, stderr } = await cluster.cli('scale', '--replicas', '6');
+  expect([code, stderr]).toEqual([2, expect.stringContaining('max_wal_senders = 5')]);
+  await cluster.waitHealthy({ members: 3 });
+});
+
 const noDisk = await whyNoImages();
 test.skipIf(noDisk !== null)(
-  'the status reports a frozen file system and a full disk (needs root and disk images)',
+  'the status reports a frozen file system and a full disk, and many files are flushed with syncfs (needs root and disk images)',
   async () => {
     const disk = await makeTestVolume({ fs: 'xfs', size: 512 * 1024 * 1024 });
     const alone = await TestCluster.open();
@@ -202,6 +208,11 @@ groups: { main: { storage: local, members: { n1: { host: h1, role: primary, path
       await expect.poll(reason).toContain('disk is full');
       rmSync(filler);
       await alone.waitHealthy();
+      const show = (name: string) => askMember(alone, `show ${name}`);
+      expect(await show('recovery_init_sync_method')).toBe('fsync');
+      const database = join(String(await show('data_directory')), 'base/1');
+      for (let file = 0; file < 5000; file += 1) writeFileSync(`${database}/${900_000 + file}`, '');
+      await expect.poll(() => show('recovery_init_sync_method')).toBe('syncfs');
     } finally {
       await alone.destroy();
       await disk.destroy();

@@ -33,6 +33,7 @@ import { resetAutoConf } from './resets.ts';
 import { rewind, type RewindOptions, type RewindResult } from './rewind/rewind.ts';
 import type { AskSource } from './rewind/source.ts';
 import { isEdited, sealed } from './sealed-file.ts';
+import { prefersSyncfs } from './sync-method.ts';
 import { guardTablespacesTask, placeTablespacesTask, type SegmentEdit } from './tablespaces.ts';
 import { forgetCarried } from './upgrade/carried.ts';
 import { reuseFiles, type ReuseOptions, type ReuseResult } from './upgrade/reuse.ts';
@@ -53,6 +54,8 @@ export interface DataLook {
   control: ControlData | { unreadable: string; isDamaged?: boolean };
   /** Changes that somebody has made to the configuration files, as returned by changedFiles(). */
   changes: string[];
+  /** Present if a start after a crash should flush the data with syncfs (sync-method.ts). */
+  syncfs?: true;
 }
 
 /** What the configuration files are compared with. */
@@ -145,7 +148,7 @@ const look = task(
   async ({ dataDir, written, quorum }: Place & Expected): Promise<DataLook> => {
     const file = controlFile(dataDir);
     const config = join(dataDir, CONFIG_FILE);
-    const [standbySignal, pidFile, text, control, changes] = await Promise.all([
+    const [standbySignal, pidFile, text, control, changes, syncfs] = await Promise.all([
       exists(join(dataDir, 'standby.signal')),
       readPidFile(dataDir),
       keptText(config).catch(() => null),
@@ -156,12 +159,21 @@ const look = task(
           ...(errnoOf(error) === 'postgres-failed' && { isDamaged: true }),
         })),
       changedFiles(dataDir, written, quorum, keptText).catch(() => []),
+      prefersSyncfs(dataDir),
     ]);
     const gone =
       'unreadable' in control &&
       (await isMissing(file)) &&
       (await isMissing(join(dataDir, 'PG_VERSION')));
-    return { standbySignal, pidFile, config: text, control, changes, ...(gone && { gone }) };
+    return {
+      standbySignal,
+      pidFile,
+      config: text,
+      control,
+      changes,
+      ...(gone && { gone }),
+      ...(syncfs && { syncfs }),
+    };
   },
 );
 

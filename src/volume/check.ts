@@ -3,7 +3,7 @@
  */
 import { PgorbitError } from '../system/errors.ts';
 import { complaint, run, which } from './command.ts';
-import { fileSystemOf } from './filesystem.ts';
+import { fileSystemOf } from '../system/filesystem.ts';
 import { isMounted } from './image.ts';
 import { requireImageRecord } from './image-record.ts';
 import { withHeld, withOwn } from '../system/paths/held.ts';

@@ -5,7 +5,7 @@
 import { hostname } from 'node:os';
 import { readFile } from '../system/paths/fs.ts';
 import { isAlive, pidNamespace, type ProcessId } from '../system/proc.ts';
-import { isOneMachineOnly } from './filesystem.ts';
+import { isOneMachineOnly } from '../system/filesystem.ts';
 import { DATA_LOCK, type LockOwner } from '../contract/member-files.ts';
 import { decodeText } from '../contract/format.ts';
 

@@ -16,7 +16,7 @@ import { join } from 'node:path';
 import { link, readdir, rm, writeFile } from '../system/paths/fs.ts';
 import { errnoOf, ifMissing, PgorbitError } from '../system/errors.ts';
 import { readText } from '../system/durable.ts';
-import { isOneMachineOnly } from './filesystem.ts';
+import { isOneMachineOnly } from '../system/filesystem.ts';
 import { judgeLock, ownerOf, sameOwner, surroundings, type Surroundings } from './lock-owner.ts';
 import type { LockOwner } from '../contract/member-files.ts';
 import { withReserve } from '../system/reserve.ts';

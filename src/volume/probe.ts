@@ -15,7 +15,7 @@ import {
 import { errnoOf, hasCode, isFull, PgorbitError } from '../system/errors.ts';
 import type { DriverName } from '../model/spec.ts';
 import { complaint, which } from './command.ts';
-import { fileSystemOf } from './filesystem.ts';
+import { fileSystemOf } from '../system/filesystem.ts';
 import { onSubvolumes } from './btrfs-command.ts';
 import { withMemberFolder } from './marker.ts';
 import { withReserve } from '../system/reserve.ts';

@@ -2,10 +2,7 @@ import { scale } from '../../control/change/members.ts';
 import type { Define } from '../command.ts';
 import { parseCount } from '../quantities.ts';
 
-/**
- * With pgorbit's value of max_wal_senders, 16 standbys can connect. One connection is reserved for
- * clones and tools.
- */
+/** A group may have room for fewer (decide/cluster/replication-limits.ts). */
 const MOST = 15;
 
 export const define: Define = (command) => {

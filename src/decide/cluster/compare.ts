@@ -8,6 +8,7 @@ import { differsFromCron, doubtAbout } from '../../manifest/schedule.ts';
 import { fitConnections } from '../../manifest/connections.ts';
 import { primaryOf } from './names.ts';
 import { keepPorts } from './ports.ts';
+import { refuseReplicationShortage } from './replication-limits.ts';
 import { requireKnownKeys } from './compat.ts';
 import { requireRelease } from '../../contract/release.ts';
 import { refuseReserved } from '../../manifest/names.ts';
@@ -16,7 +17,7 @@ import { repositoriesOf } from '../../contract/repositories.ts';
 
 /**
  * The changes from `before` (null: a new cluster) to `after`. Throws `unsafe` or `remove-primary`
- * for changes that can't be made in place.
+ * for changes that can't be made in place, and `setting-refused`.
  * @param status null while the cluster does not run
  */
 export function compareSpecs(
@@ -42,6 +43,7 @@ export function compareSpecs(
   if (declares && before !== null && status !== null)
     requireRelease(status.agents, 'declared-roles', 'declaring roles and databases');
   refuse(changes);
+  refuseReplicationShortage(before, after, status);
   refuseBarredPrimary(changes, groups);
   for (const group of groups) refuseUnheardCoordinator(group, changes);
   return changes;

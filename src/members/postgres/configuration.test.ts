@@ -157,3 +157,10 @@ describe('configurationOf', () => {
     expect(allowed('100', null)).toBe('100');
   });
 });
+
+it('flushes data of many files with syncfs, unless the manifest says otherwise', () => {
+  const name = 'recovery_init_sync_method';
+  expect(setting(name)).toBeNull();
+  expect(setting(name, { syncfs: true })).toBe('syncfs');
+  expect(setting(name, { syncfs: true, settings: { [name]: 'fsync' } })).toBe('fsync');
+});

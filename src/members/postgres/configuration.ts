@@ -56,6 +56,8 @@ export interface ConfigurationInput {
   trustsRouters?: boolean;
   /** Whether the member has yet to join with its first data after a major upgrade. */
   followsUpgrade?: boolean;
+  /** Whether the data have so many files that syncfs is quicker (engine/sync-method.ts). */
+  syncfs?: boolean | undefined;
   /** Set if the agent can't close the connections of lost machines (engine/lost-clients.ts). */
   needsUserTimeout?: boolean;
 }
@@ -124,9 +126,10 @@ export function configurationOf(input: ConfigurationInput): string {
       tcp_user_timeout: '30000',
     });
   }
-  // Commits wait for this start. The data have just been flushed with syncfs, so that a second one
-  // is fast, whereas the default would send the disk one request for each file.
-  if (input.followsUpgrade === true) own['recovery_init_sync_method'] = 'syncfs';
+  // After an upgrade, commits wait for this start. The data have just been flushed with syncfs, so
+  // that a second one is fast, whereas the default would send the disk one request for each file.
+  if (input.followsUpgrade === true || input.syncfs === true)
+    own['recovery_init_sync_method'] = 'syncfs';
   // This is PostgreSQL's default. It is written here to override a line in postgresql.conf.
   if (input.quorum) own['synchronous_commit'] = 'on';
   if (goal.kind === 'follow') {

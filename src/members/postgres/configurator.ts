@@ -207,7 +207,7 @@ export class Configurator {
   async #render(
     standby: boolean,
     goal: Goal,
-    { config, control }: DataLook,
+    { config, control, syncfs }: DataLook,
   ): Promise<{ files: Configuration; text: string }> {
     const member = this.#member;
     const { environment, place, orders } = member;
@@ -250,10 +250,19 @@ export class Configurator {
       orders.record.resets,
       orders.upgrade,
       derived,
+      syncfs,
       from,
     ];
     return this.#rendered.of(input, () => {
-      const settings = kept ?? ownSettings(member, goal, home, limits, awaited, logical, derived);
+      const settings =
+        kept ??
+        ownSettings(member, goal, home, {
+          limits,
+          awaitedSlots: awaited,
+          runsLogical: logical,
+          derived,
+          syncfs,
+        });
       const { hba, ident, text } = access;
       return { files: { settings, hba, ident }, text: `${settings}\n${text}` };
     });

@@ -1,14 +1,12 @@
 /** Generates a member's configuration files from its orders. Pure. */
-import type { ControlData } from '../../engine/control.ts';
 import type { Configuration } from '../../engine/data-directory.ts';
 import { renderHba, renderIdent } from '../../engine/hba.ts';
 import { resetNotes } from '../../engine/resets.ts';
 import { hasProxy } from '../../engine/routed-rules.ts';
 import { trustsRouters } from '../../engine/server-tls.ts';
 import type { Goal } from '../../model/record.ts';
-import type { DerivedSetting } from '../../model/report.ts';
 import { traitsOf, walRootOf } from '../../model/storage.ts';
-import { configurationOf, keepsLogicalSlots } from './configuration.ts';
+import { configurationOf, keepsLogicalSlots, type ConfigurationInput } from './configuration.ts';
 import { knowsRouters } from './credentials.ts';
 import { credentialFiles } from './credential-files.ts';
 import { restoreCommand } from './restore.ts';
@@ -16,16 +14,13 @@ import type { Basics } from '../base.ts';
 
 /**
  * @param home the member's home folder as seen by PostgreSQL's operating-system user
- * @param limits the limits in a standby's pg_control; null for a primary
+ * @param found what depends on the member's data and its running server
  */
 export function ownSettings(
   { environment, place, orders }: Basics,
   goal: Goal,
   home: string,
-  limits: ControlData['limits'] | null,
-  awaitedSlots: readonly string[],
-  runsLogical: boolean,
-  derived: readonly DerivedSetting[] | undefined,
+  found: Pick<ConfigurationInput, 'limits' | 'awaitedSlots' | 'runsLogical' | 'derived' | 'syncfs'>,
 ): string {
   const settings = configurationOf({
     major: orders.engine.major,
@@ -33,7 +28,6 @@ export function ownSettings(
     driver: place.isInImage ? 'image' : environment.volume.driver,
     hasWalDisk: walRootOf(orders.spec, place.member) !== null,
     settings: orders.spec.settings,
-    derived,
     logFormat: orders.spec.logs?.format,
     goal,
     ips: orders.ips,
@@ -45,9 +39,7 @@ export function ownSettings(
     // the command several times in each promotion, and whenever it waits for WAL.
     restoreCommand: traitsOf(place).readsLeftWal ? restoreCommand(home) : '',
     quorum: orders.spec.commit === 'quorum',
-    awaitedSlots,
-    runsLogical,
-    limits,
+    ...found,
     followsUpgrade: orders.upgrade !== undefined && place.storage === 'local',
     needsUserTimeout: !environment.machine.reachesServerSockets(),
     citus: orders.spec.usesCitus && { address: orders.record.address },

@@ -1,5 +1,5 @@
 /** Recognises file systems by the magic numbers of statfs(2) (include/uapi/linux/magic.h). */
-import { statfs } from '../system/paths/fs.ts';
+import { statfs } from './paths/fs.ts';
 
 const NAMES = new Map<number, string>([
   [0x9123683e, 'btrfs'],
