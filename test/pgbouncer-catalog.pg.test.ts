@@ -53,10 +53,11 @@ const lockedRoles = async () => ((await pgbouncer()).lockedRoles ?? []).map(({ n
 const uriOf = ({ user, password, host, port, database }: Target) =>
   `postgresql://${user}:${password}@${host}:${port}/${encodeURIComponent(database)}`;
 
-async function pools() {
+async function show(table: string) {
   const client = await connectTo({ ...server, port: cluster.firstPort + 2, database: 'pgbouncer' });
-  return (await client.query('show pools').finally(() => drop(client))).rows;
+  return (await client.query(`show ${table}`).finally(() => drop(client))).rows;
 }
+const pools = () => show('pools');
 
 /** When it returns, PgBouncer has also got all earlier changes of roles. */
 async function addRole(name: string): Promise<void> {
@@ -193,10 +194,13 @@ step('exactly the members of pg_monitor may use SHOW, whatever their names', asy
     await run(`create role "${name}" login password 'secret'`);
   for (const name of members) await run(`grant pg_monitor to "${name}"`);
   await addRole('after the monitors');
-  const show = (name: string) => ask(pooled(name, { database: 'pgbouncer' }), 'show version');
-  for (const name of members) expect(await show(name)).toMatch(/^PgBouncer/);
+  const version = (name: string) => ask(pooled(name, { database: 'pgbouncer' }), 'show version');
+  for (const name of members) expect(await version(name)).toMatch(/^PgBouncer/);
   for (const name of others)
-    expect([await who(name), await show(name)]).toEqual([name, expect.stringMatching(/^refused/)]);
+    expect([await who(name), await version(name)]).toEqual([
+      name,
+      expect.stringMatching(/^refused/),
+    ]);
 });
 
 step('a busy pool shrinks, although no command can name its database', async () => {
@@ -220,6 +224,25 @@ step('a busy pool shrinks, although no command can name its database', async () 
   for (const load of loads) expect((await load.stop()).errors).toEqual([]);
   expect(JSON.stringify(await cluster.must('logs', 'pgbouncer@h1'))).not.toContain('bad arguments');
   expect(await pgbouncer()).toMatchObject({ pid, error: null });
+});
+
+step('300 pools that are used in turn share a server with 100 connections', async () => {
+  const names = (count: number) => Array.from({ length: count }, (_, i) => `tenant${i}`);
+  await run(
+    ...names(6).map((name) => `create database ${name}`),
+    ...names(50).map((name) => `create role ${name} login password 'secret'`),
+  );
+  await addRole('after the tenants');
+  const waiting = names(50).flatMap((user) => names(6).map((database) => ({ user, database })));
+  const client = async () => {
+    for (let next; (next = waiting.pop());) expect(await who(next.user, next)).toBe(next.user);
+  };
+  await Promise.all([client(), client(), client(), client()]);
+  const timeouts = async () =>
+    (await show('config')).flatMap(({ key, value }) =>
+      /^server_(idle_timeout|lifetime)$/.test(key) ? Number(value) : [],
+    );
+  await expect.poll(timeouts, WAIT).toEqual([20, 25]);
 });
 
 step('without its supervisor, what the server refuses takes effect within a minute', async () => {

@@ -69,3 +69,46 @@ export const steadySize = (
   current !== undefined && fitting > current && fitting - current <= connections / 10
     ? current
     : fitting;
+
+/** How many more connections the server accepts, and its max_connections. */
+export interface Room {
+  free: number;
+  all: number;
+}
+
+/** This part of max_connections is never borrowed. */
+const RESERVE = 1 / 4;
+
+/**
+ * How many connections a PgBouncer may hold. A few pools more than `connections` keep theirs while
+ * the server has room. Each PgBouncer borrows only its share of that room, so all can do so at once.
+ */
+export const ceilingOf = (connections: number, held: number, room: Room | null): number =>
+  Math.max(connections, room === null ? 0 : held + connections * (room.free / room.all - RESERVE));
+
+/** `near`: idle connections are closed soon. `over`: each is closed at the end of its transaction. */
+export type Pressure = 'none' | 'near' | 'over';
+
+export interface Usage {
+  /** The server connections, the pools that have some, and the pools that have only idle ones. */
+  held: number;
+  pools: number;
+  idlePools: number;
+  /** The pools that have had a connection within the last moment, and those that had none before it. */
+  recent: number;
+  arrived: number;
+}
+
+/**
+ * `over` costs busy pools a login for each transaction. So it needs many idle pools, and a few large
+ * ones are left to poolSize(). If pools arrive quickly, it begins well below the ceiling, which the
+ * PgBouncers of all hosts would pass before their supervisors have looked again.
+ */
+export function pressureOf(connections: number, ceiling: number, usage: Usage): Pressure {
+  const { held, pools, idlePools, recent, arrived } = usage;
+  const isRush = arrived > connections / 2 || recent > ceiling;
+  if (isRush && idlePools > connections / 2) return 'over';
+  if (held > ceiling && idlePools > 1 + connections / 4) return 'over';
+  const isNear = held > ceiling - connections / 4 && pools > 1 + connections / 8;
+  return isRush || isNear ? 'near' : 'none';
+}

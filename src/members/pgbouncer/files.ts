@@ -48,8 +48,8 @@ const DEFAULTS = {
   tcp_user_timeout: '45000',
 };
 
-export const lifetimeSeconds = ({ pgbouncer }: PgBouncerConfig): number =>
-  Number(pgbouncer.settings['server_lifetime'] ?? DEFAULTS.server_lifetime);
+export const settingOf = ({ pgbouncer }: PgBouncerConfig, name: keyof typeof DEFAULTS): string =>
+  pgbouncer.settings[name] ?? DEFAULTS[name];
 
 /** For PgBouncer, 0 would mean no limit. */
 export const waitSeconds = ({ waitMs }: PgBouncerConfig): number => Math.max(waitMs, 1) / 1000;

@@ -27,7 +27,9 @@ import { launch, type WatchedProcess } from '../../system/watched-process.ts';
 import { ClientConnection, UpstreamError } from '../../wire/client.ts';
 import { queryWithin, type TextRow } from '../../wire/rows.ts';
 import { pausedDatabases } from './compat.ts';
+import type { Room } from './decisions.ts';
 import { filesOf, INI, isOfCheck, settingIn, USERS, type Target } from './files.ts';
+import { IdleConnections } from './idle-connections.ts';
 import { Pools } from './pools.ts';
 import type { Catalog } from './probe.ts';
 import { kill, writeState } from './state.ts';
@@ -47,6 +49,8 @@ const NEED_RESTART = [
   'client_tls_sslmode',
 ];
 
+type Loop = 'round' | 'trim';
+
 export interface Place {
   dir: string;
   program: string;
@@ -60,7 +64,9 @@ export class PgBouncer {
   readonly #config: PgBouncerConfig;
   readonly #place: Place;
   #process: WatchedProcess | null = null;
-  #admin: ClientConnection | null = null;
+  /** One session for each loop of the supervisor, so that neither waits for the other. */
+  readonly #sessions = new Map<Loop, ClientConnection>();
+  readonly #idle: IdleConnections;
   /** The contents of its files, by their names. */
   readonly #files = new Map<string, string | null>();
   #folder: string | undefined;
@@ -75,6 +81,7 @@ export class PgBouncer {
   constructor(config: PgBouncerConfig, place: Place, running: ProcessId | null) {
     this.#config = config;
     this.#place = place;
+    this.#idle = new IdleConnections(config, (command) => this.#ask(command, 'trim'));
     if (running !== null) this.#watch(adoptCompanion(running));
   }
 
@@ -123,6 +130,14 @@ export class PgBouncer {
     await pools.tend(answers);
     if (refusal !== undefined) throw refusal;
     needs.reload = false;
+  }
+
+  /**
+   * May run beside the other methods.
+   * @returns whether it has to be called again soon
+   */
+  async trim({ roles, databases }: Catalog, room: Room | null): Promise<boolean> {
+    return this.#pools !== null && this.#idle.trim(roles.length * databases, room);
   }
 
   async close(): Promise<void> {
@@ -218,27 +233,30 @@ export class PgBouncer {
     return until(isFree, STALE_MS, POLL_MS);
   }
 
-  async #ask(command: string | string[]): Promise<TextRow[]> {
+  async #ask(command: string | string[], loop: Loop = 'round'): Promise<TextRow[]> {
     const { host, port } = this.#config.endpoints[0]!;
     try {
-      this.#admin ??= await ClientConnection.connect({
-        host,
-        port,
-        user: SUPERVISOR,
-        password: usersIn(await this.#read(USERS)).get(SUPERVISOR),
-        applicationName: 'pgorbit',
-        minor: 0,
-        parameters: { database: PGBOUNCER },
-        // The address is this machine's, and SCRAM proves who answers.
-        tls:
-          settingIn(await this.#read(INI), 'client_tls_sslmode') === 'require'
-            ? { rejectUnauthorized: false }
-            : undefined,
-        timeoutMs: ANSWER_MS,
-      });
-      return await queryWithin(this.#admin, command, ANSWER_MS);
+      const session =
+        this.#sessions.get(loop) ??
+        (await ClientConnection.connect({
+          host,
+          port,
+          user: SUPERVISOR,
+          password: usersIn(await this.#read(USERS)).get(SUPERVISOR),
+          applicationName: 'pgorbit',
+          minor: 0,
+          parameters: { database: PGBOUNCER },
+          // The address is this machine's, and SCRAM proves who answers.
+          tls:
+            settingIn(await this.#read(INI), 'client_tls_sslmode') === 'require'
+              ? { rejectUnauthorized: false }
+              : undefined,
+          timeoutMs: ANSWER_MS,
+        }));
+      this.#sessions.set(loop, session);
+      return await queryWithin(session, command, ANSWER_MS);
     } catch (error) {
-      if (hasCode(error, 'host-unreachable')) this.#admin = null;
+      if (hasCode(error, 'host-unreachable')) this.#sessions.delete(loop);
       throw error;
     }
   }
@@ -253,8 +271,9 @@ export class PgBouncer {
   }
 
   #forget(): void {
-    this.#admin?.destroy();
-    this.#process = this.#admin = null;
+    for (const session of this.#sessions.values()) session.destroy();
+    this.#sessions.clear();
+    this.#process = null;
     this.#isPaused = false;
     this.#pools = null;
   }

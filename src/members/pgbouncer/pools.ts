@@ -5,10 +5,10 @@ import { sleep } from '../../system/lifecycle.ts';
 import { until } from '../../system/wait.ts';
 import type { TextRow } from '../../wire/rows.ts';
 import { poolSize, steadySize } from './decisions.ts';
-import { isOfCheck, lifetimeSeconds, waitSeconds } from './files.ts';
+import { isOfCheck, settingOf, waitSeconds } from './files.ts';
 
 /** PgBouncer runs several commands without doing anything in between. */
-type Ask = (commands: string | string[]) => Promise<TextRow[]>;
+export type Ask = (commands: string | string[]) => Promise<TextRow[]>;
 
 interface Pool {
   database: string;
@@ -48,7 +48,8 @@ function poolOf(row: TextRow): Pool {
   };
 }
 
-const keyOf = ({ database, user }: Pool | TextRow): string => JSON.stringify([database, user]);
+export const keyOf = ({ database, user }: Pool | TextRow): string =>
+  JSON.stringify([database, user]);
 
 /** Has the connections of a database replaced as they become free; those of all, if no command can name it. */
 function reconnect(database: string): string {
@@ -130,7 +131,8 @@ export class Pools {
   #expired(servers: readonly TextRow[]): string[] {
     const idOf = (row: TextRow): string => `${row['ptr']} ${row['connect_time']}`;
     this.#connectedSince = track(this.#connectedSince, servers.map(idOf));
-    const oldest = performance.now() - 2_000 * Math.max(1, lifetimeSeconds(this.#config));
+    const lifetime = Number(settingOf(this.#config, 'server_lifetime'));
+    const oldest = performance.now() - 2_000 * Math.max(1, lifetime);
     return servers.flatMap((row) =>
       this.#connectedSince.get(idOf(row))! < oldest ? row['database']! : [],
     );

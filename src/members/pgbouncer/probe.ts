@@ -1,14 +1,14 @@
 /** Watches the primary for the supervisor of a PgBouncer, and reads the roles that may log in. */
 import type { PgBouncerConfig } from '../../contract/router.ts';
 import { UNDO_ROLES_SQL } from '../../model/top.ts';
-import { isUnreachable } from '../../router/index.ts';
+import { isUnreachable, ROOM_SQL } from '../../router/index.ts';
 import { toReport, type ErrorReport } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { ClientConnection } from '../../wire/client.ts';
 import { LateLogins } from '../../wire/late-logins.ts';
 import { numbered, ownOptions } from '../../wire/own-settings.ts';
 import { queryWithin } from '../../wire/rows.ts';
-import type { Sighting } from './decisions.ts';
+import type { Room, Sighting } from './decisions.ts';
 import { Detour } from './detour.ts';
 import { PROBE_APPLICATION, type Target } from './files.ts';
 import { VERIFIER_BYTES, type Role } from './users.ts';
@@ -20,13 +20,14 @@ const ANSWER_MS = 5_000;
 const ROLES_SHARE = 0.05;
 const ROLES_MS = 10_000;
 
-const ALIVE = 'select pg_is_in_recovery() as recovers';
+const STATE = `pg_is_in_recovery() as recovers, (${ROOM_SQL}) as free, current_setting('max_connections') as slots`;
+const ALIVE = `select ${STATE}`;
 /**
  * `print` changes with what a server process looks up only when it starts. CONNECT can come from a
  * membership, or from owning the database. The roles of `undo` come and go without changing it. Any role can
- * make its own settings and verifier huge, so neither is read whole.
+ * make its own settings and verifier huge, so neither is read whole. The room comes last, to be fresh.
  */
-const ROLES = `with undo as (${UNDO_ROLES_SQL}) ${ALIVE}, (
+const ROLES = `with undo as (${UNDO_ROLES_SQL}) select (
     select json_agg(json_build_object('oid', oid::text, 'name', rolname, 'verifier', left(verifier, ${VERIFIER_BYTES + 1}),
       'monitors', pg_has_role(oid, 'pg_monitor', 'usage')) order by oid)
     from pg_roles, pgorbit.password_verifier(rolname) verifier
@@ -42,17 +43,21 @@ const ROLES = `with undo as (${UNDO_ROLES_SQL}) ${ALIVE}, (
         where privilege_type = 'CONNECT' and grantee not in (table undo) order by grantee))::text
       from pg_database order by oid),
     array(select (setrole, setdatabase, xmin)::text from pg_db_role_setting
-      where setrole not in (table undo) order by setrole, setdatabase)), 0) as print`;
+      where setrole not in (table undo) order by setrole, setdatabase)), 0) as print,
+  (select count(*) from pg_database where datallowconn) as databases, ${STATE}`;
 
 export interface Catalog {
   roles: Role[];
   print: string;
+  /** How many accept connections. */
+  databases: number;
 }
 
 export class Probe {
   readonly target: Target;
   /** Null until it has been read. */
   catalog: Catalog | null = null;
+  room: Room | null = null;
   /** Why the last look has failed. */
   error: ErrorReport | null = null;
   #state: Sighting['state'] = 'unknown';
@@ -163,10 +168,16 @@ export class Probe {
     const connection = (this.#connection ??= await this.#connect('postgres'));
     const began = performance.now();
     const sql = numbered(connection, began < this.#rolesDueAt ? ALIVE : ROLES);
-    const [{ recovers, roles, print } = {}] = await queryWithin(connection, sql, ANSWER_MS);
+    const [row = {}] = await queryWithin(connection, sql, ANSWER_MS);
+    const { recovers, free, slots, roles, print, databases } = row;
     if (recovers !== 'f') return false;
+    this.room = { free: Number(free), all: Number(slots) };
     if (print == null) return true;
-    this.catalog = { roles: JSON.parse(roles ?? '[]') as Role[], print };
+    this.catalog = {
+      roles: JSON.parse(roles ?? '[]') as Role[],
+      print,
+      databases: Number(databases),
+    };
     this.#rolesDueAt = began + Math.min((performance.now() - began) / ROLES_SHARE, ROLES_MS);
     return true;
   }

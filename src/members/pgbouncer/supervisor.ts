@@ -20,6 +20,8 @@ import { Probe, type Catalog } from './probe.ts';
 import { writeState } from './state.ts';
 
 const LOOK_MS = 1_000;
+/** Clients that connect in turn leave a few idle connections in this time. */
+const TRIM_MS = 50;
 /** The longest pause after a failure. */
 const RETRY_MS = 1_000;
 /** How many locked roles are named. An adopted server may have thousands with MD5 passwords. */
@@ -33,6 +35,7 @@ export class Supervisor {
   readonly #pgbouncer: PgBouncer;
   readonly #follower: TopologyFollower;
   readonly #bell = new Bell();
+  readonly #opened = new Bell();
   readonly #life = new Lifecycle((error, what) => log('warning', `${what}: ${String(error)}`));
   #probe: Probe | null = null;
   /** The last one that any primary has given. A new primary may be full at first. */
@@ -55,6 +58,7 @@ export class Supervisor {
     this.#follower = new TopologyFollower({ path: config.feed, onChange: wake });
     this.#follower.start(this.#life);
     this.#life.every(LOOK_MS, 'supervising PgBouncer', () => this.#round(), this.#bell);
+    this.#life.every(TRIM_MS, 'closing idle connections', () => this.#trim(), this.#opened);
   }
 
   /** @param drain lets the transactions end first */
@@ -92,6 +96,12 @@ export class Supervisor {
     this.#state = state;
     if (this.#failures.count > 1)
       await sleep(Math.min(backOff(this.#failures.count), RETRY_MS), this.#life.signal);
+  }
+
+  /** @returns false to rest until the next round, which also reports a PgBouncer that fails */
+  async #trim(): Promise<boolean> {
+    if (this.#catalog === null) return false;
+    return this.#pgbouncer.trim(this.#catalog, this.#probe?.room ?? null).catch(() => false);
   }
 
   async #countFailure(began: number): Promise<void> {
@@ -142,7 +152,9 @@ export class Supervisor {
       );
     if (this.#catalog === null)
       return trouble(`it can't read the roles: ${error?.message ?? 'no answer'}`);
-    await this.#pgbouncer.open(target, this.#catalog, sighting.state === 'answers');
+    await this.#pgbouncer
+      .open(target, this.#catalog, sighting.state === 'answers')
+      .finally(() => this.#opened.ring());
     return null;
   }
 

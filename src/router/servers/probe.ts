@@ -36,7 +36,8 @@ const POSITION = `select case when pg_catalog.pg_is_in_recovery() then pg_catalo
  */
 const COUNTED_POSITION = `${POSITION} from pg_catalog.pg_am limit 1`;
 const COUNT_EVERY_MS = 400;
-const ROOM = `select current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
+/** How many more connections the server accepts from ordinary roles. */
+export const ROOM_SQL = `select current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
   - coalesce(current_setting('reserved_connections', true), '0')::int - count(*)
   from pg_stat_get_activity(null) where backend_type = 'client backend'`;
 /** Whoever could replace this function could log in as anybody. */
@@ -106,7 +107,7 @@ export class Probe {
 
   /** How many more connections the server accepts from ordinary roles; Infinity if it does not say. */
   room(): Promise<number> {
-    return this.#ask(ROOM).then(
+    return this.#ask(ROOM_SQL).then(
       ([row]) => Number(row?.[0]),
       (error: unknown) => (isFull(error) ? 0 : Infinity),
     );
