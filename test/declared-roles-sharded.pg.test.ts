@@ -36,6 +36,8 @@ test('all nodes have the roles, and `up` repairs a single one', async () => {
   await expect(as('reports', 'delete from t')).rejects.toThrow('permission denied');
   await expect.poll(drift, WAIT).toEqual([]);
   await runAt(await cluster.uri('--member', 'd2'), 'drop role reports');
+  // Otherwise `status` would show it only after the next periodic comparison.
+  await cluster.must('up', '--dry-run');
   await expect.poll(drift, WAIT).toContain('role "reports" is missing');
   await cluster.must('up');
   await cluster.must('password', '--user', 'app', '--generate');

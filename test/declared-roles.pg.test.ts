@@ -3,6 +3,8 @@ import { existsSync } from 'node:fs';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import type { AgentStatus } from '../src/model/api.ts';
+import { childrenOf, commandOf } from '../src/system/proc.ts';
 import { askMember } from './support/ask.ts';
 import { ROOT } from './support/built.ts';
 import type { CliResult, TestCluster } from './support/cluster.ts';
@@ -40,6 +42,20 @@ async function expectRefusals(): Promise<void> {
       stderr: expect.stringContaining(message),
     });
 }
+
+const ofSessions = (what: string, event: string): Promise<string | null> =>
+  askMember(cluster, `select count(${what}) from pg_stat_activity where wait_event = '${event}'`);
+
+/** Holds up CREATE EXTENSION until the session is canceled. */
+async function lockExtensions(): Promise<{ ended: Promise<unknown> }> {
+  const held = as('postgres', 'begin', 'lock pg_extension in share mode', 'select pg_sleep(600)');
+  const ended = held.catch((error: Error) => error.message);
+  await expect.poll(() => ofSessions('*', 'PgSleep'), WAIT).toBe('1');
+  return { ended };
+}
+
+const leader = async (asked?: string): Promise<AgentStatus> =>
+  (await cluster.call('GET /v1/status', {}, asked)).agents.find(({ state }) => state === 'leader')!;
 
 describe('a group with a router', () => {
   beforeAll(async () => {
@@ -119,12 +135,15 @@ describe('a group with a router', () => {
       'database "shop" lacks the extension "pg_trgm"',
       'database "shop" does not let "reports" read',
     ];
+    // Only the periodic comparison can find this.
     await expect.poll(drift, WAIT).toEqual(found);
     for (const options of [['--dry-run'], []]) {
       const { stderr } = await cluster.cli('up', ...options);
       for (const message of found) expect(stderr).toContain(message);
     }
+    expect((await drift()).filter((message) => found.includes(message))).toEqual([]);
     await expect.poll(drift, WAIT).toEqual([]);
+    await expect.poll(() => cluster.status(), WAIT).toHaveProperty('driftAgeMs');
     await expect.poll(() => runAt(reports, 'table notes'), WAIT).toEqual([[1]]);
     expect((await cluster.events()).map(({ kind }) => kind)).toContain('drift-repaired');
 
@@ -134,21 +153,12 @@ describe('a group with a router', () => {
   });
 
   test('the agents complete an `up` that is killed halfway, together with the leading agent', async () => {
-    const held = as('postgres', 'begin', 'lock pg_extension in share mode', 'select pg_sleep(600)');
-    const ended = held.catch((error: Error) => error.message);
-    const ofSessions = (what: string, event: string): Promise<string | null> =>
-      askMember(
-        cluster,
-        `select count(${what}) from pg_stat_activity where wait_event = '${event}'`,
-      );
-    await expect.poll(() => ofSessions('*', 'PgSleep'), WAIT).toBe('1');
+    const { ended } = await lockExtensions();
     manifest = manifest
       .replace('pg_trgm', 'pg_trgm, citext')
       .replace('app: {}', 'app: {}\n      jobs:');
     await writeFile(inWork('manifest.yaml'), manifest);
-    const { host } = (await cluster.call('GET /v1/status', {})).agents.find(
-      ({ state }) => state === 'leader',
-    )!;
+    const { host } = await leader();
     const up = cluster.start(['up', 'manifest.yaml']);
     await expect.poll(() => ofSessions('*', 'relation'), WAIT).toBe('1');
     await up.stop('SIGKILL');
@@ -161,6 +171,30 @@ describe('a group with a router', () => {
       .toMatchObject({ change: { state: 'done' } });
     expect(await as('reports', "select 'a'::citext = 'A' from notes")).toEqual([[true]]);
     expect(await runAt(await uriOf('jobs', 'postgres'), 'select user')).toEqual([['jobs']]);
+  });
+
+  test('a leading agent that is deposed ends its job, and the next one completes the change', async () => {
+    const { ended } = await lockExtensions();
+    await writeFile(inWork('manifest.yaml'), manifest.replace('citext', 'citext, hstore'));
+    const up = cluster.start(['up', 'manifest.yaml']);
+    await expect.poll(() => ofSessions('*', 'relation'), WAIT).toBe('1');
+    const { host, pid } = await leader();
+    const isJob = (child: number): boolean => commandOf(child).join().includes('/job/main.js');
+    const jobs = childrenOf(pid!).filter(isJob);
+    expect(jobs).toHaveLength(1);
+    process.kill(pid!, 'SIGSTOP');
+    try {
+      await expect
+        .poll(() => leader(host === 'h1' ? 'h2' : 'h1'), WAIT)
+        .not.toMatchObject({ host });
+    } finally {
+      process.kill(pid!, 'SIGCONT');
+    }
+    await expect.poll(() => jobs.filter(isJob), WAIT).toEqual([]);
+    await vi.waitFor(() => ofSessions('pg_cancel_backend(pid)', 'PgSleep'), WAIT);
+    await ended;
+    expect(await up.ended).toMatchObject({ code: 0 });
+    expect(await as('app', "select 'a=>1'::hstore -> 'a'")).toEqual([['1']]);
   });
 
   test('no log, event, manifest or statistic has a password or a verifier', async () => {

@@ -1,5 +1,7 @@
-/** The program in which an agent works with a backup repository. start.ts starts it. */
+/** The program in which an agent does long work, as with a backup repository. start.ts starts it. */
+import { once } from 'node:events';
 import { onFirstGap } from '../backup/gaps.ts';
+import type { wantedBy } from '../common/change.ts';
 import type { Control } from '../common/control.ts';
 import { inheritBook } from '../system/addresses.ts';
 import { serveJob, tellParent } from '../system/job.ts';
@@ -8,6 +10,8 @@ import { answerCall, windowOf } from './backup/calls.ts';
 import { readLockOuts } from './backup/lock-outs.ts';
 import type { ScheduleOrders } from './backup/messages.ts';
 import { Scheduler } from './backup/scheduler.ts';
+import type { ConvergeJob } from './declared/converge.ts';
+import type { compare } from './declared/survey.ts';
 import { restoreBranch } from './restore/branch.ts';
 import { deltaRestore } from './restore/delta.ts';
 import { prepareData } from './restore/prepare.ts';
@@ -39,6 +43,15 @@ const JOBS = {
     (await import('./backup/archive.ts')).archiveJob(control, job),
   undo: async (control: Control, job: UndoJob) =>
     (await import('./undo/tasks.ts')).answerTask(control, job),
+  compare: async (_: Control, job: Parameters<typeof compare>[0]) =>
+    (await import('./declared/survey.ts')).compare(job),
+  converge: async ({ signal }: Control, job: ConvergeJob) =>
+    (await import('./declared/converge.ts')).converge(job, async (news) => {
+      tellParent(news);
+      return (await once(process, 'message', { signal }))[0] as object;
+    }),
+  wanted: async (_: Control, job: Order['input'] & { of: Parameters<typeof wantedBy> }) =>
+    (await import('../common/change.ts')).wantedBy(...job.of),
 };
 export type Jobs = typeof JOBS;
 

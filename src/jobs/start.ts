@@ -3,6 +3,7 @@ import { type Gap, noteGap } from '../backup/gaps.ts';
 import type { LockOut } from '../model/lock-out.ts';
 import { runJob, type Job } from '../system/job.ts';
 import type { ScheduleNews } from './backup/messages.ts';
+import type { ConvergeNews } from './declared/converge.ts';
 import type { Jobs, Order } from './main.ts';
 import type { DeltaJob } from './restore/delta.ts';
 import type { PreparationJob } from './restore/prepare.ts';
@@ -15,6 +16,7 @@ interface Progress {
 interface News {
   schedule: ScheduleNews;
   lockOuts: LockOut;
+  converge: ConvergeNews;
   archive: Partial<Progress>;
   undo: Progress | { warning: string };
 }
@@ -25,6 +27,9 @@ const NAMES: Partial<Record<keyof Jobs, string>> = {
   branch: 'the process of the restore',
   undo: 'the process of the undo',
   archive: 'the archiving process',
+  compare: 'the process that compares the roles and databases',
+  converge: 'the process that sets up the roles and databases',
+  wanted: 'the process that reads the manifest',
 };
 
 export const startJob = <Kind extends keyof Jobs>(
@@ -41,6 +46,8 @@ export const startJob = <Kind extends keyof Jobs>(
     signal,
     // It only reads, and must not delay the agent's exit.
     ...(kind === 'lockOuts' && { graceMs: 0 }),
+    // They have nothing to clean up, and notice no signal while they hash passwords.
+    ...((kind === 'compare' || kind === 'converge') && { graceMs: 0 }),
     // An interrupted command exits after three seconds.
     ...(kind === 'archive' && { graceMs: 2_500 }),
     onNews: (news: object) => ('gap' in news ? noteGap(news.gap as Gap) : onNews(news as never)),

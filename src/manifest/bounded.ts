@@ -1,6 +1,6 @@
 /**
  * Parses YAML within limits, so that no text takes much time or memory. The leading agent parses
- * manifests between its heartbeats. Pure.
+ * short manifests between its heartbeats. Pure.
  */
 import {
   Composer,

@@ -49,22 +49,27 @@ export interface GivenPassword {
   password: string;
 }
 
-/** Changes the entry of a role, which is added if it is missing. */
-export function withEntry(
-  stored: RolePasswords[],
-  { group, role }: Pick<GivenPassword, 'group' | 'role'>,
-  edit: (entry: RolePasswords) => Partial<RolePasswords>,
+type RoleName = Pick<GivenPassword, 'group' | 'role'>;
+
+/** Changes the entries of these roles, and adds those that are missing. */
+export function withEntries<Role extends RoleName>(
+  stored: readonly RolePasswords[],
+  roles: readonly Role[],
+  edit: (entry: RolePasswords, role: Role) => Partial<RolePasswords>,
 ): RolePasswords[] {
-  const at = stored.findIndex((one) => one.group === group && one.role === role);
-  const entry = stored[at] ?? { group, role, passwords: [] };
-  return stored.toSpliced(at === -1 ? stored.length : at, 1, { ...entry, ...edit(entry) });
+  const keyOf = ({ group, role }: RoleName): string => `${group}/${role}`;
+  const entries = new Map(stored.map((entry) => [keyOf(entry), entry]));
+  for (const one of roles) {
+    const entry = entries.get(keyOf(one)) ?? { group: one.group, role: one.role, passwords: [] };
+    entries.set(keyOf(one), { ...entry, ...edit(entry, one) });
+  }
+  return [...entries.values()];
 }
 
 export const withFiles = (
-  stored: RolePasswords[],
+  stored: readonly RolePasswords[],
   files: readonly GivenPassword[],
-): RolePasswords[] =>
-  files.reduce((all, file) => withEntry(all, file, () => ({ fromFile: file.password })), stored);
+): RolePasswords[] => withEntries(stored, files, (_, file) => ({ fromFile: file.password }));
 
 /** What a group's servers were last given. It tells a change by hand from one of the manifest. */
 export const appliedDeclarations = object({
@@ -105,3 +110,16 @@ export const declaredReport = object({
   warnings: texts,
 });
 export type DeclaredReport = TypeOf<typeof declaredReport>;
+
+/** What has never been applied, as after a restore into a new cluster, is a difference, too. */
+export const withUnapplied = (report: DeclaredReport): DeclaredReport =>
+  report.drift.length === 0 && report.statements.length > 0
+    ? { ...report, drift: ['the roles and databases are not yet as declared'] }
+    : report;
+
+export const notChecked = (group: string, why: string): DeclaredReport => ({
+  group,
+  statements: [],
+  drift: [],
+  warnings: [`the roles and databases were not checked: ${why}`],
+});

@@ -2,6 +2,7 @@
  * Who has changed what. The note is stored by the write that puts the manifest in force, so there is
  * neither a change without it nor a second one, whichever agents fail. Pure.
  */
+import { named } from '../../engine/declared/step.ts';
 import type { ClusterDocument } from '../../model/api.ts';
 import type { AppliedChange, Change, PendingChange } from '../../model/change.ts';
 import { shownRule, shownSetting } from '../../model/conceal.ts';
@@ -55,8 +56,7 @@ function differencesOf(
 function withSettings(change: Difference, { groups }: ClusterSpec): Difference[] {
   const { op, kind, name, group } = change;
   if (op !== '+' || (kind !== 'group' && kind !== 'role')) return [change];
-  const owner =
-    kind === 'group' ? groups[name] : groups[group!]?.roles?.find((role) => role.name === name);
+  const owner = kind === 'group' ? groups[name] : named(groups[group!]?.roles ?? [], name);
   return [
     kind === 'role' ? { ...change, detail: null } : change,
     ...Object.entries(owner?.settings ?? {}).map(([field, after]) => ({
@@ -97,8 +97,8 @@ function ruleDifferences(before: GroupSpec | undefined, after: GroupSpec): Diffe
 }
 
 export function eventOf({ id, time, by, command, changes }: AppliedChange): SharedEvent {
-  const named = changes.slice(0, NAMED).map(wordsOf);
-  if (changes.length > NAMED) named.push(`and ${changes.length - NAMED} more`);
+  const words = changes.slice(0, NAMED).map(wordsOf);
+  if (changes.length > NAMED) words.push(`and ${changes.length - NAMED} more`);
   const [group = null, ...more] = new Set(
     changes.map((one) => (one.kind === 'group' ? one.name : one.group)),
   );
@@ -109,7 +109,7 @@ export function eventOf({ id, time, by, command, changes }: AppliedChange): Shar
     level: 'info',
     kind: 'manifest-changed',
     group: more.length === 0 ? group : null,
-    message: `\`${command}\`: ${named.join('; ')}`.replaceAll(/\p{C}/gu, ' '),
+    message: `\`${command}\`: ${words.join('; ')}`.replaceAll(/\p{C}/gu, ' '),
     operation: id,
     by,
     changes,

@@ -4,6 +4,7 @@ import { changeDocument } from '../../consensus/change.ts';
 import { CHANGE_KEY } from '../../consensus/store.ts';
 import { departureOf } from '../../decide/cluster/lost-hosts.ts';
 import { removesDatanodes } from '../../decide/cluster/shards.ts';
+import { startJob } from '../../jobs/start.ts';
 import type { ClusterDocument, ClusterEdit, StatusDocument } from '../../model/api.ts';
 import type {
   Accepted,
@@ -34,6 +35,9 @@ import { LOCK_ID } from '../../decide/operation/running.ts';
 import { runningOf } from '../operations/running.ts';
 
 type Leader = ChangeNeeds & { changes: ChangeRunner };
+
+/** In characters. A shorter one is parsed sooner than a job starts. */
+const LONG_MANIFEST = 4_096;
 
 /** How the calls differ. */
 interface Manner {
@@ -128,7 +132,7 @@ function begin(agent: Leader, request: ChangeRequest, manner: Manner): Promise<C
     const status = await currentStatus(agent);
     const { revision = 0, document = null } = view.cluster ?? {};
     if (request.revision !== undefined && request.revision !== revision) throw conflict();
-    const wanted = wantedBy(request, document, status);
+    const wanted = await readWanted(agent, request, document, status);
     if (view.isPaused) return duringPause(agent, request, manner, wanted);
 
     const draining = runner.document.pending;
@@ -150,7 +154,7 @@ function begin(agent: Leader, request: ChangeRequest, manner: Manner): Promise<C
         ? { notes: [], warnings: [] }
         : await checkChange(agent, document.spec, wanted, status, request.willReindex === true);
     if (document !== null && !joins)
-      await refuseObstacles(agent, status, wanted, request.passwords);
+      await refuseObstacles(agent, status, wanted, request.passwords ?? [], runner.stopping);
     if (draining !== null && !joins)
       said.warnings.push(
         `this cancels \`${draining.request.command}\`, which is still moving rows`,
@@ -168,6 +172,17 @@ function begin(agent: Leader, request: ChangeRequest, manner: Manner): Promise<C
     if (error !== null) throw PgorbitError.fromReport(error);
     return { ...answerFor(agent, accepted), ...said };
   });
+}
+
+/** A manifest with hundreds of roles takes too long to parse between two heartbeats. */
+async function readWanted(
+  { home, config, changes }: Leader,
+  ...of: Parameters<typeof wantedBy>
+): Promise<Wanted> {
+  const [{ manifest = '' }, document] = of;
+  if (Math.max(manifest.length, document?.manifest.length ?? 0) < LONG_MANIFEST)
+    return wantedBy(...of);
+  return startJob('wanted', { home, cluster: config.cluster, of }, changes.stopping).result;
 }
 
 /** A paused cluster is not changed. `up` may only undo `down`, so that `start` works again. */

@@ -117,14 +117,14 @@ async function apply({ agent, document }: Attempt): Promise<ChangeDocument> {
 
 /** Creates the declared roles and databases. Returns null if no request waits for that. */
 async function declare(
-  { agent, document, progress }: Attempt,
+  { agent, document, progress, signal }: Attempt,
   status: StatusDocument,
 ): Promise<ChangeDocument | Waiting | null> {
   const running = document.running!;
   const due = running.requests.filter(({ declares }) => declares !== undefined);
   if (due.length === 0) return null;
   progress.detail('the roles and databases');
-  const outcome = await applyDeclared(agent, status, due);
+  const outcome = await applyDeclared(agent, status, due, signal);
   if ('waiting' in outcome) return { ...outcome, stuck: isBroken(status) };
   const requests = running.requests.map(({ declares: _done, ...request }) => request);
   const warnings = [...running.warnings, ...outcome.warnings];

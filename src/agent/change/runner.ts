@@ -1,4 +1,5 @@
 /** Carries out the stored change on the leading agent, phase by phase, and says how far it is. */
+import { leaderless } from '../../common/rpc/silence.ts';
 import { CHANGE_KEY } from '../../consensus/store.ts';
 import type { ChangeDocument, ChangePhase, ChangeProgress } from '../../model/change.ts';
 import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
@@ -18,10 +19,13 @@ export class ChangeRunner {
   readonly #bell = new Bell();
   /** What the phase is doing. It is not stored: a new leading agent finds it out again. */
   #activity: (Activity & { revision: number }) | null = null;
-  /** The drain that is under way, which is the only phase that takes long in one go. */
+  /** The drain that is under way, which outlasts a short lapse of the leadership. */
   #drain: { id: string; abort: AbortController } | null = null;
   readonly #queue = new SerialQueue();
   #activeSince = 0;
+  readonly #stopping = new AbortController();
+  /** Aborts when the agent stops, and ends the jobs of a change. */
+  readonly stopping: AbortSignal = this.#stopping.signal;
 
   constructor(agent: ChangeNeeds) {
     this.#agent = agent;
@@ -32,7 +36,10 @@ export class ChangeRunner {
   }
 
   start(life: Lifecycle): void {
-    life.signal.addEventListener('abort', () => this.#drain?.abort.abort());
+    life.signal.addEventListener('abort', () => {
+      this.#drain?.abort.abort();
+      this.#stopping.abort(leaderless());
+    });
     life.run('changing the cluster', async (signal) => {
       while (!signal.aborted) {
         const phase = this.#due();
@@ -141,7 +148,13 @@ export class ChangeRunner {
     const store = async (next: ChangeDocument): Promise<boolean> =>
       (await agent.store.compareAndSet(CHANGE_KEY, revision, next)).ok;
     const next = await PHASES[phase]
-      .run({ agent, document, signal: abort.signal, progress, waitedMs })
+      .run({
+        agent,
+        document,
+        signal: phase === 'drain' ? abort.signal : this.stopping,
+        progress,
+        waitedMs,
+      })
       .catch(async (cause: unknown) => {
         if (abort.signal.aborted) return null;
         if (hasCode(cause, 'agent-unreachable', 'timed-out')) throw cause;

@@ -1,54 +1,51 @@
 /** The part of a change that gives the servers their declared roles and databases. */
-import { refuseAll } from '../../common/checks/machine.ts';
+import { leaderless } from '../../common/rpc/silence.ts';
 import { changeDocument } from '../../consensus/change.ts';
 import { declaredKey } from '../../consensus/store.ts';
 import { onlyFollows } from '../../decide/adoption/view.ts';
-import { driftOf, type Plan } from '../../engine/declared/plan.ts';
-import { named, type Step } from '../../engine/declared/step.ts';
-import { isAway } from '../../engine/sql.ts';
+import { named } from '../../engine/declared/step.ts';
+import type { ConvergeAnswer, ConvergeNews } from '../../jobs/declared/converge.ts';
+import { startJob } from '../../jobs/start.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { Accepted } from '../../model/change.ts';
 import {
   type AppliedDeclarations,
   type Declared,
   declaredIn,
+  type DeclaredReport,
   declares,
   nodesOf,
   NOTHING_APPLIED,
-  withEntry,
+  withEntries,
 } from '../../model/declared.ts';
 import type { GroupSpec } from '../../model/spec.ts';
-import { markSharedObjects, type Connect } from '../../sharding/index.ts';
-import { errnoOf } from '../../system/errors.ts';
 import { same } from '../../system/same.ts';
+import { whileLeading } from '../leading/while-leading.ts';
+import { lastDriftOf } from './last-drift.ts';
 import { inTurn, storePasswords, tellOfPassword } from './passwords.ts';
-import { type DeclaredNeeds, runSteps, sessionsOn, writerOf } from './servers.ts';
-import { survey, touchedBy } from './survey.ts';
-
-/**
- * The SQLSTATEs of a clash with another session: an object has come or gone, is locked, or was
- * "concurrently updated".
- */
-const CLASH = /^(?:42P01|3F000|42710|42P04|23505|55006|55P03|40P01|XX000)$/;
-const MOST_CLASHES = 5;
-/** A server that is no longer the primary. */
-const READ_ONLY = '25006';
-
-const stateOf = (error: unknown): string => errnoOf((error as Error).cause) ?? '';
+import { type DeclaredNeeds, writerOf } from './servers.ts';
+import { knownOf, surveyJob, touchedBy } from './survey.ts';
 
 interface Work {
   agent: DeclaredNeeds;
   status: StatusDocument;
   group: GroupSpec;
   by: string | null;
+  signal: AbortSignal;
 }
 
-/** May be repeated. Returns what it waits for, or else the warnings for those who have asked. */
+type Outcome = { waiting: string[] } | { warnings: string[] };
+
+/**
+ * May be repeated. Returns what it waits for, or else the warnings for those who have asked.
+ * @throws `agent-unreachable` as soon as this agent no longer leads
+ */
 export async function applyDeclared(
   agent: DeclaredNeeds,
   status: StatusDocument,
   requests: readonly Accepted[],
-): Promise<{ waiting: string[] } | { warnings: string[] }> {
+  signal: AbortSignal,
+): Promise<Outcome> {
   const groups = Object.values(agent.view.cluster!.document.spec.groups);
   const changes = requests.flatMap((one) => one.changes);
   if (onlyFollows(status))
@@ -67,80 +64,72 @@ export async function applyDeclared(
   const isWhole = requests.some((one) => one.declares === 'all');
   const by = requests.at(-1)?.begun?.by ?? null;
   const warnings: string[] = [];
-  try {
-    for (const group of groups) {
-      const work = { agent, status, group, by };
-      const declared = isWhole ? declaredIn(group) : touchedBy(changes, group);
-      if (declares(declared))
-        warnings.push(...(await inTurn(agent, () => converge(work, declared))));
-      if (declares(declared) && group.usesCitus) await tellCitus(work);
-      await record(work, (before) => appliedAfter(before, declared, isWhole));
+  for (const group of groups) {
+    const work = { agent, status, group, by, signal };
+    const declared = isWhole ? declaredIn(group) : touchedBy(changes, group);
+    if (declares(declared)) {
+      const outcome = await inTurn(agent, () =>
+        lastDriftOf(agent).during(group.name, isWhole, () => converge(work, declared)),
+      );
+      if ('waiting' in outcome) return { waiting: outcome.waiting };
+      warnings.push(...outcome.warnings);
     }
-  } catch (error) {
-    if (!isAway(error) && stateOf(error) !== READ_ONLY) throw error;
-    return { waiting: [(error as Error).message] };
+    await record(work, (before) => appliedAfter(before, declared, isWhole));
   }
   return { warnings };
 }
 
-async function converge(work: Work, declared: Declared): Promise<string[]> {
+async function converge(
+  work: Work,
+  declared: Declared,
+): Promise<Outcome & { report: DeclaredReport | null }> {
   const { agent, status, group, by } = work;
-  const warnings = new Set<string>();
-  const done: Step[] = [];
+  const repaired = new Set<string>();
+  const answer = async (news: ConvergeNews): Promise<ConvergeAnswer> => {
+    if ('store' in news) return store(work, news.store);
+    for (const one of news.repaired ?? []) repaired.add(one);
+    for (const role of news.newPasswords ?? [])
+      tellOfPassword(agent, { group: group.name, role }, by);
+    return {};
+  };
   try {
-    // The second pass finds what the template has brought, and tables that were created meanwhile.
-    for (let passes = 0, clashes = 0; passes < 2;) {
-      const plan = await survey(agent, status, group, declared);
-      refuseAll(plan.obstacles);
-      for (const warning of plan.warnings) warnings.add(warning);
-      try {
-        await carryOut(work, plan, (step) => done.push(step));
-        passes += plan.steps.length === 0 ? 2 : 1;
-      } catch (error) {
-        clashes += 1;
-        if (clashes === MOST_CLASHES || !CLASH.test(stateOf(error))) throw error;
-      }
-    }
+    const outcome = await whileLeading(agent.store, work.signal, async (ending) => {
+      const input = {
+        ...(await surveyJob(agent, status, group, declared)),
+        isSharded: group.sharding !== undefined,
+        usesCitus: group.usesCitus === true,
+      };
+      const { result, send } = startJob('converge', input, ending.signal, (news) => {
+        answer(news).then(
+          (reply) => (agent.store.leadership().self ? send(reply) : ending.abort(leaderless())),
+          (error: unknown) => ending.abort(error),
+        );
+      });
+      return result;
+    });
+    if ('waiting' in outcome) return { ...outcome, report: null };
+    const told = [...repaired].map((one) => `repaired: ${one}`);
+    return { ...outcome, warnings: [...outcome.warnings, ...told] };
   } finally {
-    const drift = driftOf(done);
-    for (const one of drift) warnings.add(`repaired: ${one}`);
-    if (drift.length > 0) {
-      const message = `repaired what differed from the manifest: ${drift.join('; ')}`;
+    if (repaired.size > 0) {
+      const message = `repaired what differed from the manifest: ${[...repaired].join('; ')}`;
       agent.tell({ level: 'warning', kind: 'drift-repaired', group: group.name, message, by });
     }
   }
-  return [...warnings];
 }
 
-/** Each node has got its roles and extensions from this agent, and not from Citus. */
-async function tellCitus({ agent, status, group }: Work): Promise<void> {
-  const on = (node: string): Connect => sessionsOn(agent, node, writerOf(status, node));
-  for (const { name } of declaredIn(group).databases)
-    await markSharedObjects(name, on(group.name), group.sharding!.datanodes.map(on));
-}
-
-/** What the next leading agent would need is stored before the first statement. */
-async function carryOut(work: Work, plan: Plan, onDone: (step: Step) => void): Promise<void> {
-  const { agent, status, by } = work;
-  const { name: group, sharding } = work.group;
-  await storePasswords(agent, (stored) =>
-    plan.passwords.reduce(
-      (all, { role, passwords }) => withEntry(all, { group, role }, () => ({ passwords })),
-      stored,
-    ),
-  );
+async function store(
+  work: Work,
+  { passwords, creates }: Extract<ConvergeNews, { store: unknown }>['store'],
+): Promise<ConvergeAnswer> {
+  const { name: group } = work.group;
+  const roles = passwords.map((one) => ({ ...one, group }));
+  await storePasswords(work.agent, (stored) => withEntries(stored, roles, (_, role) => role));
   await record(work, (before) => ({
     ...before,
-    created: [...new Set([...before.created, ...plan.creates])],
+    created: [...new Set([...before.created, ...creates])],
   }));
-  for (const node of new Set(plan.steps.map((step) => step.group)))
-    await runSteps(
-      sessionsOn(agent, node, writerOf(status, node)),
-      plan.steps.filter((step) => step.group === node),
-      { isGtm: sharding !== undefined && node === group, onDone },
-    );
-  for (const { role, isNew, passwords } of plan.passwords)
-    if (isNew && passwords.length > 1) tellOfPassword(agent, { group, role }, by);
+  return { known: await knownOf(work.agent, group) };
 }
 
 function appliedAfter(

@@ -9,18 +9,19 @@ import { withNewest } from '../../engine/declared/plan-roles.ts';
 import { shared } from '../../engine/declared/step.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import { inSession } from '../../engine/sql.ts';
+import { runSteps, sessionsOn } from '../../jobs/declared/servers.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import {
   type GivenPassword,
   nodesOf,
   type RolePasswords,
-  withEntry,
+  withEntries,
 } from '../../model/declared.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { same } from '../../system/same.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
-import { type DeclaredNeeds, runSteps, sessionsOn, writerOf } from './servers.ts';
+import { type DeclaredNeeds, serverOf, writerOf } from './servers.ts';
 
 const turns = new WeakMap<object, Promise<unknown>>();
 
@@ -75,7 +76,7 @@ export async function setRolePassword(
   const servers = nodesOf(group).map((node) => {
     const { members = [] } = status.groups.find(({ name }) => name === node) ?? {};
     const any = members.find((one) => one.role !== 'logger' && one.pid !== null);
-    return sessionsOn(agent, node, follows ? any : writerOf(status, node));
+    return sessionsOn(serverOf(agent, node, follows ? any : writerOf(status, node)));
   });
   const [found] = await inSession(servers[0]!('postgres'), (sql) => readRoles(sql, [role]));
   if (found === undefined)
@@ -88,7 +89,7 @@ export async function setRolePassword(
       hint: 'change it at the primary site, and then give the same password here',
     });
   const store = (edit: (entry: RolePasswords) => Partial<RolePasswords>): Promise<void> =>
-    storePasswords(agent, (stored) => withEntry(stored, given, edit));
+    storePasswords(agent, (stored) => withEntries(stored, [given], edit));
   const step = shared(`ALTER ROLE ${quoteIdent(role)}`, null);
   if (!follows) {
     await store(({ passwords }) => ({ passwords: [...new Set([...passwords, password])] }));

@@ -1,6 +1,8 @@
 /** The periodic tasks that run only while this agent is the leading agent. */
 import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
 import { noteEngine } from '../change/engine.ts';
+import { type DriftNeeds, watchDrift } from '../declared/drift.ts';
+import { lastDriftOf } from '../declared/last-drift.ts';
 import { lookAfterVolumes, type UpkeepNeeds } from '../host/volume-upkeep.ts';
 import { settleVoters } from '../membership/voters.ts';
 import { recordReleases } from './releases.ts';
@@ -10,6 +12,7 @@ import type { History } from '../history/history.ts';
 import type { Primaries } from '../live/primaries.ts';
 
 type ChoreNeeds = UpkeepNeeds &
+  DriftNeeds &
   Needs<'store' | 'enrolment' | 'transport' | 'isDecider' | 'credentials'> & {
     changes: ChangeRunner;
     primaries: Primaries;
@@ -17,6 +20,7 @@ type ChoreNeeds = UpkeepNeeds &
   };
 
 const VOTERS_EVERY_MS = 1_000;
+const DRIFT_EVERY_MS = 5_000;
 
 export class Chores {
   readonly #agent: ChoreNeeds;
@@ -43,6 +47,10 @@ export class Chores {
     const { primaries } = this.#agent;
     this.every(Infinity, 'storing the changes of primary', () => primaries.store(), primaries.due);
     this.every(1_000, 'measuring', async () => this.#agent.history.measure());
+    this.every(DRIFT_EVERY_MS, 'looking for drift', () =>
+      watchDrift(this.#agent, this.#life.signal),
+    );
+    this.#life.signal.addEventListener('abort', () => lastDriftOf(this.#agent).stop());
     const showsControl = (host: string): boolean => transport.showsControl(host);
     this.every(VOTERS_EVERY_MS, 'settling the voters', () =>
       settleVoters({ store, view, enrolment, decider, showsControl }),

@@ -45,12 +45,17 @@ export const define: Define = (command) => {
       if (options.watch === true) return watch(context, cluster);
       const { text, document } = await look(context, cluster);
       context.out.text(text);
-      const drift = await readDrift(context, cluster, document);
+      const { drift, ageMs } = await readDrift(context, cluster, document, true);
+      const age = ageMs === undefined ? '' : `, as compared ${Math.round(ageMs / 1000)} s ago`;
       if (drift.length > 0)
         context.out.text(
-          `\nRoles and databases:\n${drift.map((one) => `  ${describeDrift(one)}\n`).join('')}`,
+          `\nRoles and databases${age}:\n${drift.map((one) => `  ${describeDrift(one)}\n`).join('')}`,
         );
-      context.out.document({ ...document, ...(drift.length > 0 && { drift }) });
+      context.out.document({
+        ...document,
+        ...(drift.length > 0 && { drift }),
+        ...(ageMs !== undefined && { driftAgeMs: ageMs }),
+      });
       if (options.check === true) requireHealthy(document);
     });
   });

@@ -107,8 +107,9 @@ export async function refuseLockouts(
     const isNewHere = old === undefined || !runsOn(hosts, before!, old);
     for (const rule of group.hba ?? [])
       if (isNewHere || !old.hba?.includes(rule)) await refuseMissingMethod(engine, rule);
+    const formerLogins = loginsOf(old);
     for (const [whom, settings] of loginsOf(group)) {
-      const former = loginsOf(old).get(whom) ?? old?.settings ?? {};
+      const former = formerLogins.get(whom) ?? old?.settings ?? {};
       const changed = Object.keys({ ...former, ...settings }).filter(
         (name) => former[name] !== settings[name],
       );

@@ -10,6 +10,7 @@ import {
   declares,
   type GivenPassword,
   nodesOf,
+  notChecked,
   NOTHING_APPLIED,
   withFiles,
 } from '../../model/declared.ts';
@@ -29,9 +30,8 @@ export async function previewDeclared(
       return (await cluster.call('POST /v1/declared', { spec, passwords }, options)).groups;
     });
   if (spec.standbyOf !== undefined) return [];
-  const warnings = ['the roles and databases were not checked: the cluster does not run'];
   if (before !== null)
-    return groups.map(({ name }) => ({ group: name, statements: [], drift: [], warnings }));
+    return groups.map(({ name }) => notChecked(name, 'the cluster does not run'));
   const { superuser, monitor } = drawSecrets();
   return groups.map((group) =>
     reportOf(

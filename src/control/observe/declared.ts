@@ -2,7 +2,7 @@
 import { type Cluster, withNamedCluster } from '../../common/client/cluster.ts';
 import type { Control } from '../../common/control.ts';
 import type { StatusDocument } from '../../model/api.ts';
-import { declares, type DeclaredReport } from '../../model/declared.ts';
+import { declares, type DeclaredReport, notChecked, withUnapplied } from '../../model/declared.ts';
 import { toReport } from '../../system/errors.ts';
 
 /** A server that hangs must not keep the status from being shown. */
@@ -20,33 +20,29 @@ export const driftIn = ({ group, drift, warnings }: DeclaredReport): Drift[] => 
   ...warnings.map((message) => ({ group, message, repairable: false })),
 ];
 
-/** What has never been applied, as after a restore into a new cluster, is a difference, too. */
-const withUnapplied = (report: DeclaredReport): DeclaredReport =>
-  report.drift.length === 0 && report.statements.length > 0
-    ? { ...report, drift: ['the roles and databases are not yet as declared'] }
-    : report;
-
-/** Empty while no group accepts writes, and on a machine that may not manage the cluster. */
+/**
+ * Empty while no group accepts writes, and on a machine that may not manage the cluster.
+ * @param last whether the leading agent's last comparison will do, whose age is then returned
+ */
 export async function readDrift(
   { signal }: Control,
   cluster: Cluster,
   { groups, agents }: StatusDocument,
-): Promise<Drift[]> {
+  last: boolean,
+): Promise<{ drift: Drift[]; ageMs?: number | undefined }> {
   const isUp = groups.some(({ state }) => state === 'healthy' || state === 'degraded');
-  if (!isUp || !agents.some(({ state }) => state === 'leader')) return [];
+  if (!isUp || !agents.some(({ state }) => state === 'leader')) return { drift: [] };
   const options = { signal, timeoutMs: STATUS_MS };
-  const { document } = await cluster
-    .call('GET /v1/cluster', {}, options)
-    .catch(() => ({ document: null }));
-  const declaring = Object.values(document?.spec.groups ?? {}).filter(declares);
-  if (declaring.length === 0) return [];
   try {
-    return (await cluster.call('POST /v1/declared', {}, options)).groups
-      .map(withUnapplied)
-      .flatMap(driftIn);
+    const { groups: reports, ageMs } = await cluster.call('POST /v1/declared', { last }, options);
+    return { drift: reports.map(withUnapplied).flatMap(driftIn), ageMs };
   } catch (error) {
-    const message = `the roles and databases were not checked: ${toReport(error).message}`;
-    return declaring.map(({ name }) => ({ group: name, message, repairable: false }));
+    const { document } = await cluster
+      .call('GET /v1/cluster', {}, options)
+      .catch(() => ({ document: null }));
+    const declaring = Object.values(document?.spec.groups ?? {}).filter(declares);
+    const { message } = toReport(error);
+    return { drift: declaring.flatMap(({ name }) => driftIn(notChecked(name, message))) };
   }
 }
 
@@ -60,6 +56,6 @@ export function describeDrift({ group, message, repairable }: Drift): string {
 /** For the end of a restore, which takes the roles and their passwords back in time, too. */
 export const warnOfDrift = (control: Control, status: StatusDocument): Promise<void> =>
   withNamedCluster(control, status.cluster, async (cluster) => {
-    for (const drift of await readDrift(control, cluster, status))
+    for (const drift of (await readDrift(control, cluster, status, false)).drift)
       control.progress.warn(describeDrift(drift));
   });

@@ -59,10 +59,13 @@ async function requireSettings(
   { roles = [] }: GroupSpec,
 ): Promise<void> {
   let ofServer: Set<string> | undefined;
+  // Each check starts `postgres`, and thousands of roles may have the same settings.
+  const checked = new Set(['[]']);
   for (const { name, settings } of roles) {
     const former = named(before?.roles ?? [], name)?.settings;
     const changed = Object.entries(settings).filter(([key, value]) => former?.[key] !== value);
-    if (changed.length === 0) continue;
+    if (checked.has(JSON.stringify(changed))) continue;
+    checked.add(JSON.stringify(changed));
     const fixed = (ofServer ??= await serverSettings(engine));
     const [misplaced] = changed.find(([key]) => fixed.has(key)) ?? [];
     const said =

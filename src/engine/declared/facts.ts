@@ -183,7 +183,8 @@ export const readRoles = (sql: Sql, names: readonly string[]): Promise<RoleFacts
 
 /** @param open returns a superuser's session with pgorbit's search_path */
 export function readFacts(open: (database: string) => Sql, declared: Declared): Promise<Facts> {
-  const names = declared.databases.map(({ name }) => name);
+  const specs = new Map(declared.databases.map((spec) => [spec.name, spec]));
+  const names = [...specs.keys()];
   return inSession(open('postgres'), async (sql) => {
     const roles = await readRoles(sql, [
       ...declared.roles.map(({ name }) => name),
@@ -193,7 +194,7 @@ export function readFacts(open: (database: string) => Sql, declared: Declared): 
     const databases: DatabaseFacts[] = [];
     let lacksExtension = false;
     for (const { isOpen, ...row } of await sql.query<Row>(DATABASES, [names], PATIENT)) {
-      const spec = declared.databases.find(({ name }) => name === row.name)!;
+      const spec = specs.get(row.name)!;
       const contents = isOpen
         ? await inSession(open(row.name), (inside) => readContents(inside, spec))
         : null;

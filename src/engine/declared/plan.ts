@@ -28,13 +28,8 @@ export function planDeclared({ nodes, stored, ...rest }: PlanInput): Plan {
   const common = { ...rest, visible: nodes[0]!.facts, isSharded: nodes.length > 1 };
   const { roles, databases } = common.declared;
   const first = { ...common, facts: nodes[0]!.facts };
-  const passwords = roles.map((spec) =>
-    planPassword(
-      spec,
-      stored.find(({ role }) => role === spec.name),
-      first,
-    ),
-  );
+  const byRole = new Map(stored.map((entry) => [entry.role, entry]));
+  const passwords = roles.map((spec) => planPassword(spec, byRole.get(spec.name), first));
   // Clients see the gtm's catalogs, so it comes last.
   const findings = [...nodes.slice(1), nodes[0]!].flatMap(({ group, facts }) =>
     [

@@ -43,5 +43,10 @@ export const obstacle = (message: string, hint: string): Finding => ({
   obstacle: { code: 'unsafe', message, hint },
 });
 
-export const named = <T extends { name: string }>(all: readonly T[], name: string): T | undefined =>
-  all.find((one) => one.name === name);
+const indexes = new WeakMap<object, Map<string, unknown>>();
+
+/** A plan looks up each of thousands of names, so a list gets an index, and must not change later. */
+export function named<T extends { name: string }>(all: readonly T[], name: string): T | undefined {
+  if (!indexes.has(all)) indexes.set(all, new Map(all.toReversed().map((one) => [one.name, one])));
+  return indexes.get(all)!.get(name) as T | undefined;
+}

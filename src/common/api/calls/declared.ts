@@ -13,8 +13,15 @@ export const compare = call({
   request: z.object({
     spec: modelled(clusterSpec).exactOptional().describe('default: the one in force'),
     passwords: z.array(givenPassword).exactOptional(),
+    last: z
+      .boolean()
+      .exactOptional()
+      .describe('the last periodic comparison with the manifest in force, without statements'),
   }),
-  answer: z.object({ groups: z.array(modelled(declaredReport)) }),
+  answer: z.object({
+    groups: z.array(modelled(declaredReport)),
+    ageMs: z.int().exactOptional().describe('with `last`: the time since that comparison began'),
+  }),
 });
 
 export const rolePassword = call({

@@ -1,0 +1,92 @@
+/** Looks for drift from time to time, and answers those who ask for it. */
+import { onlyFollows } from '../../decide/adoption/view.ts';
+import {
+  declaredIn,
+  type DeclaredReport,
+  declares,
+  type GivenPassword,
+  nodesOf,
+  notChecked,
+  withFiles,
+} from '../../model/declared.ts';
+import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
+import { toReport } from '../../system/errors.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import { same } from '../../system/same.ts';
+import { currentStatus, type StatusNeeds } from '../status/current-status.ts';
+import { lastDriftOf } from './last-drift.ts';
+import type { DeclaredNeeds } from './servers.ts';
+import { compare } from './survey.ts';
+
+export type DriftNeeds = DeclaredNeeds & StatusNeeds;
+
+/** How long `status` waits if there is no result yet, as after an election. */
+const PATIENCE_MS = 3_000;
+
+/** A cluster that only follows another would not apply its declarations. */
+async function declaring(agent: DriftNeeds, spec: ClusterSpec | undefined): Promise<GroupSpec[]> {
+  const groups = Object.values(spec?.groups ?? {}).filter(declares);
+  return groups.length === 0 || onlyFollows(await currentStatus(agent)) ? [] : groups;
+}
+
+const refresh = (agent: DriftNeeds, group: GroupSpec): Promise<void> =>
+  lastDriftOf(agent).refresh(
+    group,
+    async (signal) => (await compare(agent, await currentStatus(agent), group, { signal })).report,
+  );
+
+/** A chore of the leading agent. */
+export async function watchDrift(agent: DriftNeeds, stopping: AbortSignal): Promise<void> {
+  const { spec, stopped = true } = agent.view.cluster?.document ?? {};
+  for (const group of stopped ? [] : await declaring(agent, spec))
+    if (!stopping.aborted) await refresh(agent, group);
+}
+
+/** The last results, and the age of the oldest. */
+export async function lastReports(
+  agent: DriftNeeds,
+): Promise<{ groups: DeclaredReport[]; ageMs?: number }> {
+  const drift = lastDriftOf(agent);
+  const groups = await declaring(agent, agent.view.cluster?.document.spec);
+  const unknown = groups.filter(({ name }) => drift.of(name)?.hasFailed ?? true);
+  const waiting = new AbortController();
+  await Promise.race([
+    Promise.all(unknown.map((group) => refresh(agent, group))),
+    sleep(PATIENCE_MS, waiting.signal),
+  ]);
+  waiting.abort();
+  const ages = groups.flatMap(({ name }) => drift.of(name)?.ageMs ?? []);
+  return {
+    groups: groups.map(
+      ({ name }) => drift.of(name)?.report ?? notChecked(name, 'the comparison is under way'),
+    ),
+    ...(ages.length > 0 && { ageMs: Math.max(...ages) }),
+  };
+}
+
+/** What an `up` with `spec` would do now. */
+export async function freshReports(
+  agent: DriftNeeds,
+  spec: ClusterSpec | undefined,
+  files: readonly GivenPassword[],
+  signal: AbortSignal,
+): Promise<DeclaredReport[]> {
+  const groups = await declaring(agent, spec);
+  if (groups.length === 0) return [];
+  const status = await currentStatus(agent);
+  const { cluster, secrets } = agent.view;
+  const stored = secrets?.roles ?? [];
+  const subjectOf = (group?: GroupSpec): unknown => group && [declaredIn(group), nodesOf(group)];
+  return Promise.all(
+    groups.map((group) => {
+      const report = async (): Promise<DeclaredReport> =>
+        (await compare(agent, status, group, { files, withStatements: true, signal })).report;
+      const isInForce =
+        same(subjectOf(group), subjectOf(cluster?.document.spec.groups[group.name])) &&
+        same(withFiles(stored, files), stored);
+      return isInForce
+        ? lastDriftOf(agent).note(group.name, report)
+        : report().catch((error: unknown) => notChecked(group.name, toReport(error).message));
+    }),
+  );
+}

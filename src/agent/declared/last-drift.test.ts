@@ -1,0 +1,99 @@
+import { expect, test } from 'vitest';
+import type { DeclaredReport } from '../../model/declared.ts';
+import type { GroupSpec } from '../../model/spec.ts';
+import { LastDrift } from './last-drift.ts';
+
+const reportOf = (...drift: string[]): DeclaredReport => ({
+  group: 'main',
+  statements: [],
+  drift,
+  warnings: [],
+});
+
+function setUp(tenants = 1) {
+  const names = Array.from({ length: tenants }, (_, i) => ({ name: `t${i}` }));
+  const group = { name: 'main', roles: names, databases: names } as GroupSpec;
+  const world = { now: 0, term: 1, comparisons: 0 };
+  const last = new LastDrift(
+    () => world.now,
+    () => world.term,
+  );
+  const refresh = (compare: (signal: AbortSignal) => Promise<DeclaredReport>): Promise<void> =>
+    last.refresh(group, (signal) => {
+      world.comparisons += 1;
+      return compare(signal);
+    });
+  return { world, last, refresh };
+}
+
+/** A comparison that ends when the test says so. */
+function held(): { report: Promise<DeclaredReport>; end: (report: DeclaredReport) => void } {
+  let end!: (report: DeclaredReport) => void;
+  return { report: new Promise((resolve) => (end = resolve)), end };
+}
+
+test.each([
+  [1, 120],
+  [100, 12],
+  [1000, 2],
+])('%i tenants are compared %i times in an hour', async (tenants, times) => {
+  const { world, refresh } = setUp(tenants);
+  for (; world.now < 3_600_000; world.now += 5_000) await refresh(async () => reportOf());
+  expect(world.comparisons).toBe(times);
+});
+
+test('a result has its age, and ends with the term', async () => {
+  const { world, last, refresh } = setUp();
+  await refresh(async () => reportOf('missing'));
+  world.now += 7_000;
+  expect(last.of('main')).toMatchObject({ report: { drift: ['missing'] }, ageMs: 7_000 });
+  world.term += 1;
+  expect(last.of('main')).toBeNull();
+});
+
+test('a failure is reported, and tried again after ten times its duration', async () => {
+  const { world, last, refresh } = setUp();
+  await refresh(async () => {
+    world.now += 100;
+    throw new Error('away');
+  });
+  world.now += 999;
+  await refresh(async () => reportOf());
+  expect(last.of('main')!.report.warnings).toEqual([expect.stringContaining('not checked: away')]);
+  world.now += 1;
+  await refresh(async () => reportOf());
+  expect(last.of('main')!.report).toEqual(reportOf());
+});
+
+test('no comparison that began before the end of a repair brings the drift back', async () => {
+  const { world, last, refresh } = setUp();
+  const stale = held();
+  const signals: AbortSignal[] = [];
+  const running: Promise<unknown>[] = [
+    refresh((signal) => {
+      signals.push(signal);
+      return stale.report;
+    }),
+  ];
+  await last.during('main', true, async () => {
+    await refresh(() => stale.report);
+    running.push(last.note('main', () => stale.report));
+    return { report: reportOf() };
+  });
+  stale.end(reportOf('missing'));
+  await Promise.all(running);
+  expect(last.of('main')!.report.drift).toEqual([]);
+  expect(signals.map(({ aborted }) => aborted)).toEqual([true]);
+  expect(world.comparisons).toBe(1);
+});
+
+test.each([
+  ['a small change keeps a result without findings', false, [], true],
+  ['and forgets one with findings', false, ['missing'], false],
+  ['an `up` without a last comparison forgets any', true, [], false],
+])('%s', async (_, isWhole, found, isKept) => {
+  const { last, refresh } = setUp();
+  await refresh(async () => reportOf(...found));
+  await last.during('main', isWhole, async () => ({ report: null }));
+  expect(last.of('main') !== null).toBe(isKept);
+});
