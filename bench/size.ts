@@ -3,7 +3,9 @@ import { chosen, type Bench, type Row } from './lib/bench.ts';
 import { significant } from './lib/stats.ts';
 import type { Comparison, SizePart } from './size/part.ts';
 
-const PARTS: Record<string, () => Promise<{ part: SizePart }>> = {};
+const PARTS: Record<string, () => Promise<{ part: SizePart }>> = {
+  tenants: () => import('./size/tenants.ts'),
+};
 
 function ratioOf({ values: [small, large] }: Comparison): number | null {
   if (typeof small !== 'number' || typeof large !== 'number' || small === 0) return null;
