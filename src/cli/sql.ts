@@ -8,6 +8,7 @@ import type { ResultTable } from './print/rows.ts';
 import type { ServerError } from './print/sql-error.ts';
 import type { Place } from '../control/observe/uri.ts';
 import { dialled } from '../system/addresses.ts';
+import { hostPort } from '../system/host-port.ts';
 
 export interface SqlOptions {
   member: Place;
@@ -71,7 +72,7 @@ export async function openSql(options: SqlOptions): Promise<SqlSession> {
   } catch (cause) {
     throw new PgorbitError(
       'postgres-failed',
-      `${member.name} (${member.address}:${member.port}) refused the connection: ${(cause as Error).message}`,
+      `${member.name} (${hostPort(member.address, member.port)}) refused the connection: ${(cause as Error).message}`,
       {
         hint:
           isServerError(cause) && cause.code === WRONG_PASSWORD

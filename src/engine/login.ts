@@ -6,6 +6,7 @@
 import type { Socket } from 'node:net';
 import type { Client } from 'pg';
 import { PgorbitError } from '../system/errors.ts';
+import { hostPort } from '../system/host-port.ts';
 import type { LateLogins, LoginTarget } from '../wire/late-logins.ts';
 
 /** The internal connection of a node-postgres client, which its type definitions omit. */
@@ -43,7 +44,7 @@ export const cut = (client: Client): void => void connectionOf(client).stream.de
  */
 export async function login(client: Client, password: string, anyMethod = false): Promise<Client> {
   const connection = connectionOf(client);
-  const where = `${client.host}:${client.port}`;
+  const where = hostPort(client.host, client.port);
   const refusal = (what: string): PgorbitError =>
     new PgorbitError('unsafe', `The server at ${where} ${what}: it may not be the one expected.`, {
       hint: 'See which program listens there. PostgreSQL has to ask for scram-sha-256.',

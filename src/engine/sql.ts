@@ -21,6 +21,7 @@ import { tlsTo, type RemoteTls } from '../wire/remote-tls.ts';
 import { ENDS_WITH_CLIENT } from '../wire/second-opinion.ts';
 import { cut, login, loginInTurn, watchEncoding } from './login.ts';
 import { dialled, lookupHost } from '../system/addresses.ts';
+import { hostPort } from '../system/host-port.ts';
 import { WarySocket } from '../system/paths/socket.ts';
 import { quoteLiteral } from './quote.ts';
 
@@ -149,7 +150,7 @@ export class SqlSession {
     const { client, simple } = await pending;
     this.#target.onQuery?.();
     const timeoutMs = options.timeoutMs ?? QUERY_TIMEOUT_MS;
-    const late = `The server at ${this.#target.host}:${this.#target.port} did not answer within ${timeoutMs} ms.`;
+    const late = `The server at ${hostPort(this.#target.host, this.#target.port)} did not answer within ${timeoutMs} ms.`;
     const answer = simple
       ? client.query<T>(withParameters(text, params))
       : client.query<T>({ text, values: [...params], name: options.name });
@@ -178,7 +179,10 @@ export class SqlSession {
       : connect({ host, port, lookup: lookupHost });
     socket.setTimeout(QUERY_TIMEOUT_MS, () =>
       socket.destroy(
-        new PgorbitError('timed-out', `The server at ${host}:${port} accepts no connection.`),
+        new PgorbitError(
+          'timed-out',
+          `The server at ${hostPort(host, port)} accepts no connection.`,
+        ),
       ),
     );
     socket.write(sslRequest());
@@ -236,7 +240,7 @@ export class SqlSession {
   async #login(more: { replication?: 'database' }, lost: () => void): Promise<Client> {
     const { host, port, user, major, isForeign = false } = this.#target;
     if (!isForeign || major !== undefined) return this.#loginTo(major, more, lost);
-    const server = `${user}@${host}:${port}`;
+    const server = `${user}@${hostPort(host, port)}`;
     if (!olderServers.has(server))
       try {
         return await this.#loginTo(LOGIN_TRIGGERS, more, lost);

@@ -1,4 +1,5 @@
 /** What a client needs to connect, and the forms in which drivers take it. Pure. */
+import { hostPort } from '../system/host-port.ts';
 import { shellWord } from '../system/shell-word.ts';
 
 /** The virtual database in which a router answers about itself. */
@@ -40,9 +41,7 @@ export interface Connection extends Destination {
 const encoded = (text: string): string => encodeURIComponent(text).replaceAll("'", '%27');
 
 const hostList = ({ hosts }: Destination): string =>
-  hosts
-    .map(({ address, port }) => `${address.includes(':') ? `[${address}]` : address}:${port}`)
-    .join(',');
+  hosts.map(({ address, port }) => hostPort(address, port)).join(',');
 
 const queryOf = (pairs: readonly (readonly [string, string])[]): string =>
   pairs.map(([name, value], at) => `${at === 0 ? '?' : '&'}${name}=${encoded(value)}`).join('');

@@ -1,5 +1,6 @@
 /** Who may use the console, and what an agent and its console's process tell each other. */
 import type { EventDraft } from '../system/event.ts';
+import { hostPort } from '../system/host-port.ts';
 import type { AgentAddress } from './agents.ts';
 import { number, object, oneOf, optional, text, type TypeOf } from './schema.ts';
 
@@ -78,7 +79,7 @@ export const schemeOf = (address: string): 'http' | 'https' =>
   /^(localhost|::1|127(\.\d+){3})$/.test(address) ? 'http' : 'https';
 
 export const originOf = (address: string, port: number | '*'): string =>
-  `${schemeOf(address)}://${address.includes(':') ? `[${address}]` : address}:${port}`;
+  `${schemeOf(address)}://${hostPort(address, port)}`;
 
 /** Names the holder of a session in events. */
 export const loginName = ({

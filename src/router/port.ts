@@ -5,6 +5,7 @@
 import { once } from 'node:events';
 import { createServer, type Server, type Socket } from 'node:net';
 import { errnoOf, PgorbitError } from '../system/errors.ts';
+import { hostPort } from '../system/host-port.ts';
 
 /** A descriptor of a listening socket, as Node passes it between processes. It accepts nobody. */
 export interface PortHandle {
@@ -36,7 +37,7 @@ export class Port {
     } catch (cause) {
       throw new PgorbitError(
         errnoOf(cause) === 'EADDRINUSE' ? 'port-in-use' : 'operation-failed',
-        `the router can't listen on ${addressOf(at)}: ${(cause as Error).message}`,
+        `the router can't listen on ${hostPort(at.host, at.port)}: ${(cause as Error).message}`,
         { hint: 'give the router another port in the manifest', cause },
       );
     }

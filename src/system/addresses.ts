@@ -10,6 +10,7 @@ import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
 import { openSync, readFileSync } from './paths/fs.ts';
 import { errnoOf } from './errors.ts';
+import { hostPort } from './host-port.ts';
 import { run } from './programs.ts';
 
 /** The IP addresses of each host name, the preferred one first. */
@@ -33,7 +34,7 @@ export const isHostName = (address: string): boolean =>
 export const isLoopback = (ip: string): boolean => ip === '::1' || ip.startsWith('127.');
 
 export const httpUrl = (address: string, port: number): string =>
-  `http://${isIP(address) === 6 ? `[${address}]` : address}:${port}`;
+  `http://${hostPort(address, port)}`;
 
 export const isOfThisMachine = (ip: string): boolean =>
   isLoopback(ip) ||

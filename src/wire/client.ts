@@ -24,6 +24,7 @@ import type { LateLogins } from './late-logins.ts';
 import { tlsTo, type RemoteTls } from './remote-tls.ts';
 import { SCRAM_SHA_256, ScramClient, type ScramKeys } from './scram.ts';
 import { lookupHost } from '../system/addresses.ts';
+import { hostPort } from '../system/host-port.ts';
 import { WarySocket } from '../system/paths/socket.ts';
 
 export interface ConnectOptions {
@@ -87,7 +88,7 @@ export class LoginWaits extends PgorbitError {
   constructor({ host, port, timeoutMs }: ConnectOptions) {
     super(
       'host-unreachable',
-      `${host}:${port} did not complete the login within ${timeoutMs / 1000} s`,
+      `${hostPort(host, port)} did not complete the login within ${timeoutMs / 1000} s`,
     );
   }
 }
@@ -137,7 +138,7 @@ export class ClientConnection {
   #gathering: NodeJS.Timeout | null = null;
 
   constructor(socket: Socket, options: ConnectOptions) {
-    const where = `${options.host}:${options.port}`;
+    const where = hostPort(options.host, options.port);
     this.#socket = socket;
     this.#options = options;
     this.where = where;
@@ -439,7 +440,7 @@ async function withSocket<T>(
   keep?: (socket: Socket, used: Promise<T>) => void,
 ): Promise<T> {
   const { host, port, tls, localAddress, preface, innerPreface } = options;
-  const where = `${host}:${port}`;
+  const where = hostPort(host, port);
   const reading: object = onread === null ? {} : { onread };
   const socket: Socket = host.startsWith('/')
     ? new WarySocket(reading).connect(`${host}/.s.PGSQL.${port}`)

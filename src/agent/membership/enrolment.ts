@@ -51,6 +51,7 @@ import {
   type TokensDocument,
 } from '../../contract/documents.ts';
 import { loginIn } from '../../model/asker.ts';
+import { hostPort } from '../../system/host-port.ts';
 
 /** A token names up to this many agents, so that it can be used while some of them are down. */
 const AGENTS_IN_TOKEN = 5;
@@ -127,7 +128,7 @@ export class Enrolment {
     tell({
       level: 'info',
       kind: 'host-joined',
-      message: `host ${name} (${host.address}:${port}) joined the cluster`,
+      message: `host ${name} (${hostPort(host.address, port)}) joined the cluster`,
     });
     const { clusterId, founders } = this.#options.config;
     return {

@@ -51,6 +51,7 @@ import {
   repositoryStatusFields,
 } from '../../contract/repositories.ts';
 import type { DiskReport } from '../../model/disk.ts';
+import { hostPort } from '../../system/host-port.ts';
 
 export function statusOf(input: StatusInput): StatusDocument {
   const groups = Object.values(input.document?.spec.groups ?? {}).map((spec) =>
@@ -193,7 +194,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     endpoints: {
       ...endpointsOf(members, routers),
       ...(pgbouncer && {
-        pgbouncer: `postgresql://${pgbouncer.address}:${pgbouncer.ports.rw}/postgres`,
+        pgbouncer: `postgresql://${hostPort(pgbouncer.address, pgbouncer.ports.rw)}/postgres`,
       }),
     },
     members,
@@ -367,7 +368,7 @@ function endpointsOf(members: MemberStatus[], routers: RouterStatus[]): Endpoint
       split: null,
     };
   const uri = (port: number | null): string | null =>
-    port === null ? null : `postgresql://${router.address}:${port}/postgres`;
+    port === null ? null : `postgresql://${hostPort(router.address, port)}/postgres`;
   const { rw, ro, split } = router.ports;
   return { rw: uri(rw), ro: uri(ro), split: uri(split) };
 }
@@ -415,5 +416,5 @@ function endpoint(all: readonly MemberStatus[], target: string): string | null {
     (member) => member.port > 0 && (member.role === 'primary' || member.role === 'replica'),
   );
   if (members.length === 0) return null;
-  return `postgresql://${members.map((member) => `${member.address}:${member.port}`).join(',')}/postgres?target_session_attrs=${target}${members.length > 1 ? `&connect_timeout=${CONNECT_TIMEOUT}` : ''}`;
+  return `postgresql://${members.map((member) => hostPort(member.address, member.port)).join(',')}/postgres?target_session_attrs=${target}${members.length > 1 ? `&connect_timeout=${CONNECT_TIMEOUT}` : ''}`;
 }

@@ -11,6 +11,7 @@ import { warnOfLogout } from '../logout.ts';
 import { readToken } from '../token.ts';
 import { joinCluster } from '../../control/hosts/join.ts';
 import { enableServices, installServices, ownManager } from '../../control/machine/service.ts';
+import { hostPort } from '../../system/host-port.ts';
 
 interface Options {
   home?: string;
@@ -97,7 +98,7 @@ async function join(context: Context, token: string, foreground: boolean): Promi
   if (foreground) return run(context, context.home, { cluster, host: agent.host });
   context.progress.step('start the agent');
   const pid = await launchAgent({ home: context.home, cluster, host: agent.host });
-  context.progress.done(`${agent.host} on ${agent.address}:${agent.port}`);
+  context.progress.done(`${agent.host} on ${hostPort(agent.address, agent.port)}`);
   await warnOfLogout(context);
   context.out.text(
     `This machine is host ${agent.host} of cluster ${cluster} now. \`pgorbit status\` shows the cluster, and \`pgorbit agent install-service --now\` starts its agent at every boot.\n`,

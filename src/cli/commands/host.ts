@@ -5,6 +5,7 @@ import { confirm } from '../confirm.ts';
 import { renderInvitation, votesOf } from '../print/hosts.ts';
 import { renderTable } from '../print/table.ts';
 import { parseSpan, asPort } from '../quantities.ts';
+import { hostPort } from '../../system/host-port.ts';
 
 export const define: Define = (command) => {
   add(command.sub('add', 'name a machine in the manifest, and make a token for it to join'));
@@ -61,7 +62,7 @@ function list(command: Command): void {
     context.out.text(
       renderTable(rows, (row) => ({
         host: row.host,
-        address: row.port === null ? row.address : `${row.address}:${row.port}`,
+        address: row.port === null ? row.address : hostPort(row.address, row.port),
         zone: row.zone ?? '',
         agent: row.recovering ? 'recovering' : row.state,
         votes: votesOf(row, rows),

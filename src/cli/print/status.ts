@@ -25,6 +25,7 @@ import { describeHolder } from '../../model/xmin.ts';
 import { runbooksFor } from '../../decide/health/runbooks.ts';
 import { lockWaitsOf } from '../../decide/health/locks.ts';
 import { repositoriesOf, hasSeveral } from '../../contract/repositories.ts';
+import { hostPort } from '../../system/host-port.ts';
 import { printable } from '../../system/printable.ts';
 
 export function renderStatus(status: StatusDocument, style: Style): string {
@@ -154,7 +155,7 @@ function agentLines(status: StatusDocument, style: Style): string {
     .map((agent) =>
       agent.recovering
         ? `${style.yellow('!')} the agent of ${agent.host} is recovering: it needs the other agents before it votes\n`
-        : `${style.red('!')} the agent of ${agent.host} (${agent.address}:${agent.port}) does not answer${becauseOf(agent.cause)}\n`,
+        : `${style.red('!')} the agent of ${agent.host} (${hostPort(agent.address, agent.port)}) does not answer${becauseOf(agent.cause)}\n`,
     )
     .join('');
 }
@@ -229,7 +230,7 @@ function renderGroup(group: GroupStatus, style: Style, status: StatusDocument): 
   for (const { title, endpoints, host, address, ports, pid } of proxies) {
     const how = pid !== null ? '' : isUnheard(status, host) ? ', unknown' : ', not running';
     const addresses = endpoints.map(
-      (one) => `${endpoints.length > 1 ? `${one} ` : ''}${address}:${ports[one]}`,
+      (one) => `${endpoints.length > 1 ? `${one} ` : ''}${hostPort(address, ports[one])}`,
     );
     lines.push(`  ${title} on ${host}: ${addresses.join(', ')}${how}\n`);
   }
@@ -309,7 +310,7 @@ const memberCells = (
             ? 'never'
             : 'not yet',
   host: member.host,
-  address: `${member.address}:${member.port}`,
+  address: hostPort(member.address, member.port),
   pid: { right: member.pid === null ? '-' : String(member.pid) },
   state: stateOf(member, style),
   tl: { right: member.timeline === null ? '-' : String(member.timeline) },

@@ -13,6 +13,7 @@ import type { ClusterSpec, HostSpec } from '../../model/spec.ts';
 import { knock } from '../../system/knock.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { listenAddresses } from '../../system/addresses.ts';
+import { hostPort } from '../../system/host-port.ts';
 
 const LAST_PORT = 65_535;
 /** Timeout of a connection to this machine. */
@@ -160,7 +161,7 @@ function answers(address: string, port: number): Promise<boolean> {
  * unchanged.
  */
 export function listenError(error: Error, address: string, port: number): Error {
-  const where = `${address}:${port}`;
+  const where = hostPort(address, port);
   switch (errnoOf(error)) {
     case 'EADDRINUSE':
       return new PgorbitError('port-in-use', `Something else already listens on ${where}.`, {

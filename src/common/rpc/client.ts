@@ -16,6 +16,7 @@ import type { CallName, Calls } from '../api/calls.ts';
 import { RELEASE } from '../../contract/release.ts';
 import { decodeAnswer } from '../../contract/answers.ts';
 import { lookupHost } from '../../system/addresses.ts';
+import { hostPort } from '../../system/host-port.ts';
 
 export interface RpcTarget {
   address: string;
@@ -237,7 +238,7 @@ export class RpcClient {
     const why = messageOf(cause);
     return new PgorbitError(
       'agent-unreachable',
-      `The agent of host ${host} does not answer at ${address}:${port}: ${why}.`,
+      `The agent of host ${host} does not answer at ${hostPort(address, port)}: ${why}.`,
       {
         hint: hintFor(cause, host),
         cause,
@@ -258,7 +259,7 @@ export class RpcClient {
     const { host, address, port } = this.target;
     return new PgorbitError(
       'timed-out',
-      `The agent of host ${host} at ${address}:${port} did not answer "${name}" within ${timeoutMs} ms.`,
+      `The agent of host ${host} at ${hostPort(address, port)} did not answer "${name}" within ${timeoutMs} ms.`,
       {
         hint: 'The request may still be carried out. Look at `pgorbit status` and at the log of that agent.',
       },

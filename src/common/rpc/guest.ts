@@ -16,6 +16,7 @@ import type { Token } from '../identity/token.ts';
 import { readAnswer } from './client.ts';
 import type { Calls } from '../api/calls.ts';
 import { lookupHost } from '../../system/addresses.ts';
+import { hostPort } from '../../system/host-port.ts';
 
 const TIMEOUT_MS = 15_000;
 const UNVERIFIED_MS = 3_000;
@@ -48,7 +49,7 @@ export async function askAsGuest<K extends GuestCall>(
       if (authority === undefined) {
         throw new PgorbitError(
           'other-cluster',
-          `the program at ${address}:${port} does not belong to the cluster that issued the token`,
+          `the program at ${hostPort(address, port)} does not belong to the cluster that issued the token`,
           {
             hint: 'somebody else took that address, or the authority was replaced since: make a new token',
           },
@@ -62,7 +63,7 @@ export async function askAsGuest<K extends GuestCall>(
       )) as Calls[K]['answer'];
     } catch (error) {
       if (error instanceof PgorbitError && error.code !== 'agent-unreachable') throw error;
-      failed.push(`${address}:${port}: ${(error as Error).message}`);
+      failed.push(`${hostPort(address, port)}: ${(error as Error).message}`);
     }
   }
   throw new PgorbitError(

@@ -14,6 +14,7 @@ import type { Cluster } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import { fetchLogins } from '../../common/client/access.ts';
 import { waitFor } from '../observe/wait.ts';
+import { hostPort } from '../../system/host-port.ts';
 import { missedChanges } from './survey/changes.ts';
 import { requireFitBuilds } from './survey/hosts.ts';
 import { readConfiguration } from './survey/survey.ts';
@@ -41,7 +42,7 @@ async function withSession<T>(
     if (cause instanceof PgorbitError) throw cause;
     throw new PgorbitError(
       'operation-failed',
-      `${target.host}:${target.port} could not be checked: ${toReport(cause).message}`,
+      `${hostPort(target.host, target.port)} could not be checked: ${toReport(cause).message}`,
       { hint: 'nothing was changed; see `pgorbit status`, and repeat the command', cause },
     );
   } finally {

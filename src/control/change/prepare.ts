@@ -27,6 +27,7 @@ import { refuseHalfRescued } from '../sites/rescue-file.ts';
 import type { DemoVolume } from './demo.ts';
 import type { Manifest } from './manifest.ts';
 import type { ClusterFile } from '../../contract/home.ts';
+import { hostPort } from '../../system/host-port.ts';
 
 const PORT_TRIES = 3;
 
@@ -153,7 +154,9 @@ export async function prepareHere(
     }
   }
   progress.done(
-    file.agents.map((agent) => `${agent.host} on ${agent.address}:${agent.port}`).join(', '),
+    file.agents
+      .map((agent) => `${agent.host} on ${hostPort(agent.address, agent.port)}`)
+      .join(', '),
   );
 }
 

@@ -12,6 +12,7 @@ import type { Detachable } from './detachable.ts';
 import { archiverId } from '../../contract/repositories.ts';
 import { MOST_REPOSITORIES } from '../../model/backups.ts';
 import { readConfig } from '../../backup/archive/files.ts';
+import { hostPort } from '../../system/host-port.ts';
 
 /** Allows for TCP's first retransmission. */
 const KNOCK_MS = 2_500;
@@ -46,7 +47,7 @@ export async function refuseAnsweringHosts(
           const failure = await new Promise<string | null>((resolve) => {
             knock(address, port, KNOCK_MS, resolve);
           });
-          return { name, at: `${address}:${port}`, failure, isHere };
+          return { name, at: hostPort(address, port), failure, isHere };
         });
     }),
   );

@@ -3,6 +3,7 @@ import type { ClusterEdit, GroupStatus } from '../../model/api.ts';
 import type { OperateRequest } from '../../model/record.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
+import { hostPort, parseHostPort } from '../../system/host-port.ts';
 import type { MemberOperation } from '../../topology/member-operation.ts';
 
 /** @throws `no-such-member`, `no-such-host` and `usage` */
@@ -20,23 +21,24 @@ export function callFor(
     return { edit: { kind: 'remove', members: [`${group.name}/${member}`] } };
   }
   const { role, member } = operation;
-  const [, address = '', port] = /^(.+):(\d+)$/.exec(member) ?? [];
-  if (port === undefined)
+  const at = parseHostPort(member);
+  if (at === null)
     throw new PgorbitError('usage', `"${member}" is not the address of a new member`, {
       hint: "write 'ADDRESS:PORT'",
     });
-  const host = hostAt(address, group, spec);
-  return { edit: { kind: 'add', group: group.name, role, host, port: Number(port) } };
+  const host = hostAt(at.host, group, spec);
+  return { edit: { kind: 'add', group: group.name, role, host, port: at.port } };
 }
 
 /** Finds a member by its name, or by `ADDRESS:PORT` as polar_dma_cluster_status shows it. */
 function memberAt(wanted: string, { name: group, members }: GroupStatus): string {
+  const at = parseHostPort(wanted);
   const found = members.find(
-    ({ name, address, port }) => name === wanted || `${address}:${port}` === wanted,
+    ({ name, address, port }) => name === wanted || (address === at?.host && port === at.port),
   );
   if (found !== undefined) return found.name;
   throw new PgorbitError('no-such-member', `group ${group} has no member at "${wanted}"`, {
-    hint: `its members: ${members.map(({ address, port }) => `${address}:${port}`).join(', ')}`,
+    hint: `its members: ${members.map(({ address, port }) => hostPort(address, port)).join(', ')}`,
   });
 }
 

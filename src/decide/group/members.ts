@@ -6,6 +6,7 @@ import { forkBefore } from './timelines.ts';
 import type { MemberRecord } from '../../model/record.ts';
 import { mayBeUnguarded } from './lease.ts';
 import { traitsOf } from '../../model/storage.ts';
+import { hostPort, parseHostPort } from '../../system/host-port.ts';
 
 /** The initial record of a member. */
 export function newMember(context: Context, name: string): MemberRecord {
@@ -94,7 +95,7 @@ export function amend(context: Context): boolean {
         level: 'info',
         kind: 'member-moved',
         member: member.name,
-        message: `restarting ${member.name} with its new address ${address}:${port}`,
+        message: `restarting ${member.name} with its new address ${hostPort(address, port)}`,
       });
       changed = true;
     }
@@ -140,14 +141,15 @@ export function joined(context: Context): boolean {
     )
       continue;
     context.changeMember(member.name, { joined: true, reinitAttempts: 0 });
+    const upstream = parseHostPort(report.streamingFrom ?? '');
     context.tell({
       level: 'info',
       kind: 'member-joined',
       member: member.name,
       message:
-        report.streamingFrom === null
+        upstream === null
           ? `the new data of ${member.name} are complete, so that its promise counts`
-          : `${member.name} streams from ${report.streamingFrom}`,
+          : `${member.name} streams from ${hostPort(upstream.host, upstream.port)}`,
     });
     changed = true;
   }

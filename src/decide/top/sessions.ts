@@ -11,6 +11,7 @@ import {
   type SessionTarget,
   type TopSession,
 } from '../../model/top.ts';
+import { hostPort } from '../../system/host-port.ts';
 import { waitsOf, type Wait } from './blockers.ts';
 
 export interface SeenServer extends ServerSessions {
@@ -63,7 +64,7 @@ const idOf = (aim: Aim): string =>
 
 export function addressOf(one: Pick<ServerProcess, 'address' | 'port'>): string | null {
   const address = one.address?.replace(/^::ffff:(?=\d+\.)/, '');
-  return address ? `${address.includes(':') ? `[${address}]` : address}:${one.port}` : null;
+  return address ? hostPort(address, one.port) : null;
 }
 
 /** @returns with `aims`, by ID, those of the sessions that can be signaled */

@@ -17,6 +17,7 @@ import type { BackupTarget } from './target.ts';
 import { WalCopy } from './wal-copy.ts';
 import { WAL_FOLDERS } from './wal-files.ts';
 import { SUPPORTED } from '../../model/versions.ts';
+import { hostPort } from '../../system/host-port.ts';
 
 export interface BaseBackupOptions {
   /** The user needs the attribute REPLICATION. The source may be a standby. */
@@ -111,7 +112,7 @@ export async function baseBackup(options: BaseBackupOptions): Promise<BaseBackup
   const failure = new AbortController();
   const signal = AbortSignal.any([options.signal, failure.signal]);
   const target = options.target ?? new FolderTarget(options.dir);
-  const where = `${source.host}:${source.port}`;
+  const where = hostPort(source.host, source.port);
   const connect = (until: AbortSignal): Promise<ReplicationClient> =>
     ReplicationClient.connect(
       {

@@ -3,10 +3,11 @@ import type { ConnectionOptions } from 'node:tls';
 import { isIP } from 'node:net';
 import type { SourceServer, SourceTls } from '../../model/adoption.ts';
 import type { SqlTarget } from '../sql.ts';
+import { hostPort } from '../../system/host-port.ts';
 
 /** The server's name in messages. */
 export const shownServer = ({ host, port }: Pick<SourceServer, 'host' | 'port'>): string =>
-  isIP(host) === 6 ? `[${host}]:${port}` : `${host}:${port}`;
+  hostPort(host, port);
 
 function tlsOptions(host: string, { mode, ...files }: SourceTls): ConnectionOptions {
   return {

@@ -6,7 +6,6 @@
  *     etc/, patience         for the client (client.sh): the TLS key, and a limit in seconds
  *     pid, device, silent, why    from the client
  */
-import { isIPv6 } from 'node:net';
 import { dirname, join } from 'node:path';
 import {
   chmod,
@@ -39,6 +38,7 @@ import { launch } from '../../system/watched-process.ts';
 import { run, searchPath, which } from '../command.ts';
 import { shellProgram } from '../../system/shell-program.ts';
 import { mustRun } from '../loop.ts';
+import { hostPort } from '../../system/host-port.ts';
 import { writeKey } from './exporter.ts';
 import { requireMeansTo } from './needs.ts';
 import { checkImageContent } from './image-content.ts';
@@ -192,7 +192,7 @@ async function connect(options: AttachOptions): Promise<string> {
         shellProgram('volume/network/client.sh'),
         CLIENT_NAME,
         folder,
-        `nbds://${isIPv6(from.address) ? `[${from.address}]` : from.address}:${from.port}`,
+        `nbds://${hostPort(from.address, from.port)}`,
         ...(await needlessMounts()),
       ],
       user: null,
@@ -217,7 +217,7 @@ async function connect(options: AttachOptions): Promise<string> {
 const lost = ({ export: { address, port } }: AttachOptions, why: string): PgorbitError =>
   new PgorbitError(
     'host-unreachable',
-    `could not attach the image from ${address}:${port}: ${why}`,
+    `could not attach the image from ${hostPort(address, port)}: ${why}`,
     {
       hint: 'the storage host must admit this host to its TCP ports from 10809 upwards',
     },

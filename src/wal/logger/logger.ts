@@ -16,6 +16,7 @@ import { Receiver, type Upstream } from './receive.ts';
 import { type SendSettings, WalServer, type ServeOptions } from './serve.ts';
 import type { Decoded } from '../../contract/format.ts';
 import type { PROMISE_ANSWER, STATUS_ANSWER } from '../../contract/logger.ts';
+import { hostPort } from '../../system/host-port.ts';
 import { Slots } from './slots.ts';
 import { DurableState } from './state.ts';
 import { WalStore } from './store.ts';
@@ -118,7 +119,7 @@ export class Logger {
     );
     options.log(
       'info',
-      `listening on ${options.host}:${port}, WAL to ${store.flushed === null ? 'nothing yet' : formatLsn(store.flushed)} on timeline ${store.timeline}`,
+      `listening on ${hostPort(options.host, port)}, WAL to ${store.flushed === null ? 'nothing yet' : formatLsn(store.flushed)} on timeline ${store.timeline}`,
     );
     return logger;
   }
@@ -159,7 +160,7 @@ export class Logger {
       this.#receiver.cut();
       this.#options.log(
         'info',
-        `promised term ${term}; no longer following ${this.#receiver.upstream.host}:${this.#receiver.upstream.port} of term ${this.#receiver.upstream.term}`,
+        `promised term ${term}; no longer following ${hostPort(this.#receiver.upstream.host, this.#receiver.upstream.port)} of term ${this.#receiver.upstream.term}`,
       );
     }
   }
@@ -184,7 +185,7 @@ export class Logger {
     this.#receiver.start();
     this.#options.log(
       'info',
-      `following ${upstream.host}:${upstream.port} in term ${upstream.term}`,
+      `following ${hostPort(upstream.host, upstream.port)} in term ${upstream.term}`,
     );
   }
 

@@ -20,6 +20,7 @@ import { formatLsn, parseLsn, segmentStart } from '../../system/lsn.ts';
 import { Gather } from './gather.ts';
 import type { WalStore } from './store.ts';
 import type { ReceiverState } from '../../contract/logger.ts';
+import { hostPort } from '../../system/host-port.ts';
 
 export interface Upstream extends Omit<ConnectOptions, 'timeoutMs' | 'memory'> {
   /** The term that acknowledgements belong to. `applicationName` contains the term too (`n3@7`). */
@@ -142,7 +143,7 @@ export class Receiver {
     if (isMissingFile(error) && this.#store.flushed !== null) {
       this.#wasGone = true;
       const { host, port } = this.upstream;
-      this.#error = walGone(`${host}:${port}`, `the WAL at ${formatLsn(this.#store.flushed)}`);
+      this.#error = walGone(hostPort(host, port), `the WAL at ${formatLsn(this.#store.flushed)}`);
       return;
     }
     const text = `${dir}: ${toReport(error).message}`;

@@ -33,6 +33,7 @@ import type { Slots } from './slots.ts';
 import type { WalStore } from './store.ts';
 import { listenAddresses } from '../../system/addresses.ts';
 import type { FollowerStatus } from '../../contract/logger.ts';
+import { hostPort } from '../../system/host-port.ts';
 
 /** The settings that can change while followers stream. */
 export interface SendSettings {
@@ -88,7 +89,7 @@ export class WalServer {
     const [ip] = await listenAddresses(host);
     await once(this.#server.listen(port, ip), 'listening').catch((error: Error) => {
       const code = errnoOf(error) === 'EADDRINUSE' ? 'port-in-use' : 'operation-failed';
-      throw new PgorbitError(code, `cannot listen on ${host}:${port}: ${error.message}`);
+      throw new PgorbitError(code, `cannot listen on ${hostPort(host, port)}: ${error.message}`);
     });
     this.#server.on('error', () => {}); // a follower that could not be accepted connects again
     return (this.#server.address() as { port: number }).port;

@@ -6,6 +6,7 @@
  * the WAL, so an index is a WAL position in bytes. Columns without an equivalent in pgorbit are
  * null in the views. Pure.
  */
+import { hostPort } from '../../../system/host-port.ts';
 import type { ViewGroup, ViewMember } from './rows.ts';
 import { compareLsn, parseLsn } from '../../../system/lsn.ts';
 
@@ -55,7 +56,7 @@ export function polarCluster(group: ViewGroup): PolarCluster[] {
   const ids = serverIds(group);
   return group.members.map((member) => ({
     server_id: ids.get(member.name)!,
-    ip_port: `${member.address.includes(':') ? `[${member.address}]` : member.address}:${member.port}`,
+    ip_port: hostPort(member.address, member.port),
     match_index: index(position(member)),
     role: roleOf(group, member),
   }));

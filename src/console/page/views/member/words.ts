@@ -5,6 +5,7 @@ import { roleName, type Level } from '../../common/marks.tsx';
 import { memberLevel, memberWords } from '../../common/member.ts';
 import { bytes, count, delay, list, moment } from '../../format.ts';
 import { writerOf } from '../../health/clients.ts';
+import { hostPort } from '../../../../system/host-port.ts';
 import { t } from './texts.ts';
 import type { OfMember } from '../view.ts';
 
@@ -60,9 +61,8 @@ export function factsOf({ live, group, member }: OfMember): [string, string][] {
   const followers = group.members.filter(
     (one) => one.upstream === name && one.state === 'streaming',
   );
-  const address = member.address.includes(':') ? `[${member.address}]` : member.address;
   const rows: [string, ...(string | false | null | undefined)[]][] = [
-    [t().address, `\`${address}:${member.port}\``],
+    [t().address, `\`${hostPort(member.address, member.port)}\``],
     [
       t().process,
       release && `PostgreSQL ${release.runs}`,

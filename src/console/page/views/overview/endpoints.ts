@@ -5,6 +5,7 @@ import type { RouterEndpoint } from '../../../../model/spec.ts';
 import { clientsAt, type Clients } from '../../../api/clients.ts';
 import { count, list } from '../../format.ts';
 import { readersOf, routerState, unwatchedWriterOf, writerOf } from '../../health/clients.ts';
+import { hostPort } from '../../../../system/host-port.ts';
 import { MOST_COLUMNS } from './layout.ts';
 import { t } from './texts.ts';
 
@@ -84,7 +85,7 @@ export function endpointsOf(
     return routers.map((one) =>
       through([one], {
         title: one.name ?? one.host,
-        address: `${one.host}:${one.ports.rw}`,
+        address: hostPort(one.host, one.ports.rw),
         ...write,
       }),
     );
