@@ -187,7 +187,7 @@ hosts:
 groups:
   main:
     storage: local
-    # The router and PgBouncer each need a connection for every pair of a role and a database.
+    # All pairs of a role and a database log in at once, beside pools that use their whole share.
     settings: { max_connections: 200 }
     router: { rw: ${port(PORTS.router)}, ro: ${port(3)}, split: ${port(4)} }
     pgbouncer: { port: ${port(PORTS.pgbouncer)} }
