@@ -5,6 +5,7 @@ import type { Comparison, SizePart } from './size/part.ts';
 
 const PARTS: Record<string, () => Promise<{ part: SizePart }>> = {
   tenants: () => import('./size/tenants.ts'),
+  hosts: () => import('./size/hosts.ts'),
 };
 
 function ratioOf({ values: [small, large] }: Comparison): number | null {
