@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { initialise, startLoad } from '../bench/lib/pgbench.ts';
+import { tablesOf } from '../src/agent/monitoring/sources.ts';
 import { findPgBouncer } from '../src/engine/pgbouncer.ts';
 import { USERS } from '../src/members/pgbouncer/files.ts';
 import { readState, writeState } from '../src/members/pgbouncer/state.ts';
@@ -12,6 +13,7 @@ import { UNDO_ROLE_PREFIX } from '../src/model/top.ts';
 import { companionOf } from '../src/system/companion.ts';
 import { sleep } from '../src/system/lifecycle.ts';
 import { isAlive } from '../src/system/proc.ts';
+import { ClientConnection } from '../src/wire/client.ts';
 import type { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf, type Target } from './support/connect.ts';
 import { signal } from './support/host.ts';
@@ -243,6 +245,19 @@ step('300 pools that are used in turn share a server with 100 connections', asyn
       /^server_(idle_timeout|lifetime)$/.test(key) ? Number(value) : [],
     );
   await expect.poll(timeouts, WAIT).toEqual([20, 25]);
+  // The metrics leave out the pools that PgBouncer only remembers.
+  const connect = () =>
+    ClientConnection.connect({
+      ...server,
+      port: cluster.firstPort + 2,
+      applicationName: 'test',
+      minor: 0,
+      parameters: { database: 'pgbouncer' },
+      timeoutMs: 60_000,
+    });
+  const measured = async () => (await tablesOf({ connect }))?.pools.length ?? Infinity;
+  await expect.poll(measured, WAIT).toBeLessThan(100);
+  expect((await pools()).length).toBeGreaterThan(300);
 });
 
 step('without its supervisor, what the server refuses takes effect within a minute', async () => {

@@ -41,9 +41,13 @@ const askRouter = <T>(
     return ask(connection);
   });
 
+/** PgBouncer also lists the pools that have been used before, which can be thousands. */
+const isInUse = (pool: RouterRow): boolean =>
+  Object.entries(pool).some(([name, count]) => /^(?:cl|sv)_/.test(name) && Number(count) > 0);
+
 export const tablesOf = (router: Pick<RouterRunner, 'connect'>): Promise<RouterTables | null> =>
   askRouter(router, async (connection) => ({
-    pools: (await show(connection, 'POOLS')).filter(isOfClients),
+    pools: (await show(connection, 'POOLS')).filter(isOfClients).filter(isInUse),
     stats: (await show(connection, 'STATS_TOTALS')).filter(isOfClients),
   }));
 
