@@ -86,6 +86,7 @@ function agentFacts(agent: Sources): AgentFacts {
     startedAt: performance.timeOrigin,
     cpuSeconds: (user + system) / 1e6,
     residentBytes: residentBytes(),
+    longestStallMs: agent.monitor.longestStallMs,
   };
 }
 

@@ -68,6 +68,10 @@ export class Monitor {
     return this.#heard.ago;
   }
 
+  get longestStallMs(): number | null {
+    return this.#thread?.stalls.longestMs ?? null;
+  }
+
   /** Whether the member answers `/leader` with 200. */
   holds(group: string, member: string): boolean {
     return this.#held.holds(group, member, sinceBootMs());

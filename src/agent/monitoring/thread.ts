@@ -5,6 +5,7 @@ import type { ThreadData, ToAgent, ToThread } from '../../monitoring/messages.ts
 import type { MetricFacts } from '../../monitoring/metrics/facts.ts';
 import type { Log } from '../../system/log.ts';
 import { programFile } from '../../system/programs.ts';
+import { LoopStalls } from './loop-stalls.ts';
 
 const RESTART_MS = 1_000;
 const CLOSED: MonitorReport = { open: [], errors: {} };
@@ -21,6 +22,8 @@ export interface ThreadOptions {
 
 export class MonitorThread {
   ports = CLOSED;
+  /** Those of the agent's own thread. They are measured only while somebody may ask. */
+  readonly stalls = new LoopStalls();
   readonly #options: ThreadOptions;
   #worker: Worker | null;
   #restart: NodeJS.Timeout | undefined;
@@ -39,6 +42,7 @@ export class MonitorThread {
     const worker = this.#worker;
     this.#worker = null;
     clearTimeout(this.#restart);
+    this.stalls.stop();
     await worker?.terminate();
   }
 

@@ -31,6 +31,7 @@ export interface AgentFacts {
   startedAt: number;
   cpuSeconds: number;
   residentBytes: number;
+  longestStallMs: number | null;
 }
 
 export interface GroupFacts {

@@ -22,6 +22,10 @@ export const AGENT_SERIES: Series[] = [
     pgorbit_agent_start_time_seconds: ['When it started.', ({ startedAt }) => seconds(startedAt)],
     pgorbit_agent_cpu_seconds_total: ['Its processor time.', ({ cpuSeconds }) => cpuSeconds],
     pgorbit_agent_resident_memory_bytes: ['Its memory.', ({ residentBytes }) => residentBytes],
+    pgorbit_agent_longest_stall_seconds: [
+      'The longest stall of its event loop in the last five minutes, to within 0.1 s. If the leading agent stalls for 0.5 s, the others may elect a new one.',
+      ({ longestStallMs }) => seconds(longestStallMs),
+    ],
   }),
   ...family(
     ({ certificates }) => certificates,

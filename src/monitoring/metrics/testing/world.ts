@@ -160,6 +160,7 @@ export class World {
         startedAt: 0,
         cpuSeconds: 1.5,
         residentBytes: 80e6,
+        longestStallMs: 12,
       },
       status: inTouch ? this.#status() : null,
       groups: [{ spec, record, changes }],
