@@ -50,7 +50,7 @@ import { HostVolumes } from './host/volumes.ts';
 import { decideGroup } from '../decide/group/decide.ts';
 import type { TopologyFeed } from '../topology/feed.ts';
 import { SPEC_KEY, type Leadership } from '../consensus/store.ts';
-import { openAccount, type Account } from '../system/account.ts';
+import { openAgentsAccount, type Account } from '../system/account.ts';
 import { openConsensus } from './process/consensus.ts';
 import type { RecoveryNews } from './status/recovery.ts';
 import type { RaftStore } from '../consensus/raft-store.ts';
@@ -223,7 +223,7 @@ export class Agent {
     );
     this.tell = (event) => this.events.tell(event);
     const { view, tell, now } = this;
-    this.account = openAccount(options.user);
+    this.account = openAgentsAccount(options.user);
     // The options that most parts of the agent share. Each part declares the ones that it uses.
     const common = {
       home,

@@ -34,6 +34,8 @@ export const MARKER = format({
     incarnation: number,
     /** During a rewind, the previous incarnation. `incarnation` is 0 until it is complete. */
     rewinding: optional(number),
+    /** How many rewinds of these data have begun to read, and have not ended. */
+    rewindsBegun: optional(number),
     /** The term to which the data belong. It is updated when the member enters a new term. */
     term: number,
     /** PostgreSQL's system identifier in decimal, or null before initdb has run. */

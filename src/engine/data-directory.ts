@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import { access, readlink, rm } from '../system/paths/fs.ts';
 import type { PromisedPosition, TimelineFork } from '../model/record.ts';
-import { task, type Account } from '../system/account.ts';
+import { bulkTask, task, type Account } from '../system/account.ts';
 import { allEnded } from '../system/all-ended.ts';
 import { exists, KeptReads, readText } from '../system/durable.ts';
 import { replaceFile } from '../system/files.ts';
@@ -196,7 +196,7 @@ interface CopyOptions extends Omit<BaseBackupOptions, 'signal' | 'onProgress'> {
   foreign?: SourceServer | undefined;
 }
 
-const copy = task('base-backup', ({ foreign, ...options }: CopyOptions, { signal, progress }) =>
+const copy = bulkTask('base-backup', ({ foreign, ...options }: CopyOptions, { signal, progress }) =>
   baseBackup({
     ...options,
     source: { ...options.source, ...(foreign && foreignTarget(foreign)) },
@@ -205,7 +205,7 @@ const copy = task('base-backup', ({ foreign, ...options }: CopyOptions, { signal
   }),
 );
 
-const rewindTask = task(
+const rewindTask = bulkTask(
   'rewind',
   (options: Place & { sourceName: string }, { signal, progress, ask }) =>
     rewind({
@@ -217,7 +217,7 @@ const rewindTask = task(
     }),
 );
 
-const reuseTask = task(
+const reuseTask = bulkTask(
   'reuse',
   (options: Omit<ReuseOptions, 'source' | 'onProgress' | 'signal'>, { signal, progress, ask }) =>
     reuseFiles({

@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import type { DiskUsage } from '../model/disk.ts';
 import { task } from '../system/account.ts';
-import { lstat, readdir } from '../system/paths/fs.ts';
+import { lstat, opendir } from '../system/paths/fs.ts';
 
 type Kind = keyof DiskUsage;
 
@@ -23,13 +23,22 @@ export interface UsageFolders {
   asides: string[];
 }
 
+/** A folder may have a million names, so they are read in portions. */
+async function* namesIn(dir: string): AsyncGenerator<string> {
+  try {
+    for await (const { name } of await opendir(dir, { bufferSize: 256 })) yield name;
+  } catch {
+    // The rest of the folder counts as empty.
+  }
+}
+
 /** Files that vanish or can't be read count as empty. */
 export const diskUsageTask = task(
   'disk-usage',
   async ({ dataDir, logs, asides }: UsageFolders, { signal }): Promise<DiskUsage> => {
     const usage: DiskUsage = { tables: 0, wal: 0, temporary: 0, logs: 0, aside: 0 };
     const add = async (dir: string, kind: Kind): Promise<void> => {
-      for (const name of await readdir(dir).catch(() => [])) {
+      for await (const name of namesIn(dir)) {
         signal.throwIfAborted();
         const path = join(dir, name);
         const stats = await lstat(path).catch(() => null);

@@ -10,7 +10,7 @@ it('tasks.ts imports every task that is defined in src', () => {
   const defined = readdirSync(SRC, { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.ts') && !file.endsWith('.test.ts'))
     .flatMap((file) => [
-      ...readFileSync(`${SRC}/${file}`, 'utf8').matchAll(/ = task\(\s*'([a-z-]+)'/g),
+      ...readFileSync(`${SRC}/${file}`, 'utf8').matchAll(/ = (?:task|bulkTask)\(\s*'([a-z-]+)'/g),
     ])
     .map(([, name]) => name);
   expect(defined.length).toBeGreaterThan(10);

@@ -36,6 +36,7 @@ export interface TaskContext {
 export interface Task<I, O> {
   readonly name: string;
   readonly run: (input: I, context: TaskContext) => Promise<O>;
+  readonly isBulk?: true;
 }
 
 export interface TaskOptions {
@@ -67,9 +68,49 @@ export function task<I, O>(name: string, run: Task<I, O>['run']): Task<I, O> {
   return defined;
 }
 
+/** Defines a task whose memory grows with the number of files. See openAgentsAccount(). */
+export const bulkTask = <I, O>(name: string, run: Task<I, O>['run']): Task<I, O> => ({
+  ...task(name, run),
+  isBulk: true,
+});
+
 /** @param user the result of postgresOsUser(), or null for the account of this process */
 export const openAccount = (user: OsUser | null): Account =>
-  user === null ? ownAccount : new OtherAccount(user);
+  user === null ? ownAccount : new TaskProcess(user);
+
+/** Longer than the usual pause between measurements of a volume, which remember extents. */
+const BULK_IDLE_MS = 90_000;
+
+/**
+ * Like openAccount(), but bulk tasks run in a second process, which ends when it is idle. They would
+ * otherwise delay the tasks of an election, or fill the heap of an ordinary user's agent.
+ */
+export function openAgentsAccount(user: OsUser | null): Account {
+  const small = user === null ? ownAccount : new TaskProcess(user, ['--max-old-space-size=256']);
+  let bulk: Account | null = null;
+  let running = 0;
+  let idle: NodeJS.Timeout | undefined;
+  const endBulk = async (): Promise<void> => {
+    const ending = bulk;
+    bulk = null;
+    await ending?.close();
+  };
+  return {
+    user,
+    async run(one, input, options) {
+      if (one.isBulk !== true) return small.run(one, input, options);
+      clearTimeout(idle);
+      running += 1;
+      try {
+        return await (bulk ??= new TaskProcess(user)).run(one, input, options);
+      } finally {
+        running -= 1;
+        if (running === 0) idle = setTimeout(() => void endBulk(), BULK_IDLE_MS).unref();
+      }
+    },
+    close: async () => void (await Promise.all([small.close(), endBulk()])),
+  };
+}
 
 let postgres: Promise<Account> | undefined;
 
@@ -142,15 +183,17 @@ interface Running {
 /** Otherwise glibc would take a copy's buffers from its heap, which hardly ever shrinks (mallopt(3)). */
 const LARGE_BUFFERS = { MALLOC_MMAP_THRESHOLD_: String(256 * 1024) };
 
-/** Runs tasks in a separate process, which starts as root and then switches to the account. */
-class OtherAccount implements Account {
-  readonly user: OsUser;
+/** Runs tasks in a separate process, which switches to the account if there is one. */
+class TaskProcess implements Account {
+  readonly user: OsUser | null;
+  readonly #flags: readonly string[];
   readonly #running = new Map<number, Running>();
   #process: Promise<ChildProcess> | null = null;
   #last = 0;
 
-  constructor(user: OsUser) {
+  constructor(user: OsUser | null, flags: readonly string[] = []) {
     this.user = user;
+    this.#flags = flags;
   }
 
   async run<I, O>({ name }: Task<I, O>, input: I, options: TaskOptions = {}): Promise<O> {
@@ -201,18 +244,13 @@ class OtherAccount implements Account {
     const child = forkBehind(programFile('tasks'), [], {
       cwd: '/',
       env: {
-        ...cleanEnvironment(),
+        ...(this.user === null ? process.env : cleanEnvironment()),
         ...bookVariable(),
         ...accountVariable(this.user),
         ...LARGE_BUFFERS,
       },
       // The last two flags avoid delays during a failover, as in NODE_FLAGS of common/process/launch.ts.
-      execArgv: [
-        '--expose-gc',
-        '--max-old-space-size=256',
-        '--no-flush-bytecode',
-        '--single-threaded-gc',
-      ],
+      execArgv: [...this.#flags, '--expose-gc', '--no-flush-bytecode', '--single-threaded-gc'],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
     });
     const gone = (): void => {
@@ -265,10 +303,10 @@ class OtherAccount implements Account {
   }
 }
 
-const ended = ({ name }: OsUser): PgorbitError =>
+const ended = (user: OsUser | null): PgorbitError =>
   new PgorbitError(
     'operation-failed',
-    `the process that accesses files as the account "${name}" has exited`,
+    `the process that accesses files${user === null ? '' : ` as the account "${user.name}"`} has exited`,
     {
       hint: "pgorbit starts it again when needed; see the agent's log, or the command's standard error",
     },

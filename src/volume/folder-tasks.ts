@@ -4,28 +4,35 @@
  */
 import { join } from 'node:path';
 import { lstat, readdir, rm } from '../system/paths/fs.ts';
-import { task } from '../system/account.ts';
+import { bulkTask, task } from '../system/account.ts';
 import { syncFolder } from '../system/durable.ts';
 import { removeTree } from '../system/files.ts';
 import { cloneFiles } from './clone-files.ts';
 import { SNAPSHOT_DROPS } from './exclusion.ts';
 import { ifMissing, PgorbitError } from '../system/errors.ts';
-import { ownTablespaces } from './own-tablespaces.ts';
+import { hasForeignTablespaces, ownTablespaces } from './own-tablespaces.ts';
 import { planClone } from './plan-clone.ts';
 import { measureFiles } from './usage.ts';
 import { shareWal, type ShareWalOptions } from './shared/wal-share.ts';
 
-export const cloneDataTask = task(
+export const cloneDataTask = bulkTask(
   'clone-data',
   async (
     { source, target, reflink }: { source: string; target: string; reflink: boolean },
     { signal, progress },
-  ) =>
-    cloneFiles(source, target, await planClone(source), {
+  ) => {
+    let told = -1;
+    return cloneFiles(source, target, await planClone(source), {
       signal,
       reflink,
-      onProgress: (done, total) => progress({ done, total }),
-    }),
+      onProgress(done, total) {
+        // A message for each file would keep the agent busy.
+        const percent = Math.floor((100 * done) / Math.max(1, total));
+        if (percent > told) progress({ done, total });
+        told = percent;
+      },
+    });
+  },
 );
 
 /**
@@ -49,21 +56,25 @@ export const dropSourcesOwn = task('drop-sources-own', async ({ data }: { data: 
     .map(({ name }) => name);
 });
 
-export const ownTablespacesTask = task(
+export const lookAtTablespaces = task('look-at-tablespaces', ({ data }: { data: string }) =>
+  hasForeignTablespaces(data),
+);
+
+export const ownTablespacesTask = bulkTask(
   'own-tablespaces',
   ({ data }: { data: string }, { signal }) => ownTablespaces(data, signal),
 );
 
 /** Deletes the contents of a data directory. */
 export const emptyData = task('empty-data', async ({ data }: { data: string }) => {
-  for (const entry of await namesIn(data)) {
-    const path = join(data, entry);
-    // pg_tblspc is read-only in standbys (engine/tablespaces.ts), also in the twin of an upgrade.
-    await rm(path, { recursive: true, force: true }).catch(() => removeTree(path));
+  for (const entry of await readdir(data, { withFileTypes: true }).catch(ifMissing([]))) {
+    const path = join(data, entry.name);
+    // Node's recursive rm() begins to delete all files at once, and needs memory for each.
+    await (entry.isDirectory() ? removeTree(path) : rm(path, { force: true }));
   }
 });
 
-export const measureTask = task('measure-files', measureFiles);
+export const measureTask = bulkTask('measure-files', measureFiles);
 
 export const shareWalTask = task(
   'share-wal',

@@ -7,11 +7,17 @@
 import { join } from 'node:path';
 import { chmod, mkdir, readdir, readFile, readlink, rename, rm } from '../system/paths/fs.ts';
 import { ifMissing, PgorbitError } from '../system/errors.ts';
-import { syncTree } from '../system/files.ts';
+import { removeTree, syncTree } from '../system/files.ts';
 import { cloneFiles } from './clone-files.ts';
 import { planClone } from './plan-clone.ts';
 
 const UNFINISHED = '.pgorbit-new';
+
+/** Whether ownTablespaces() has anything to do. */
+export const hasForeignTablespaces = async (data: string): Promise<boolean> =>
+  (await readdir(join(data, 'pg_tblspc'), { withFileTypes: true }).catch(ifMissing([]))).some(
+    (entry) => entry.isSymbolicLink() || entry.name.endsWith(UNFINISHED),
+  );
 
 /**
  * Replaces each link in pg_tblspc by a copy of the files to which it leads. The server must not be
@@ -22,16 +28,15 @@ const UNFINISHED = '.pgorbit-new';
  */
 export async function ownTablespaces(data: string, signal: AbortSignal): Promise<string[]> {
   const folder = join(data, 'pg_tblspc');
-  const entries = await readdir(folder, { withFileTypes: true }).catch(ifMissing([]));
+  const entries = await readdir(folder, { withFileTypes: true });
   const names = new Set(entries.map(({ name }) => name));
   const links = entries.filter((entry) => entry.isSymbolicLink()).map(({ name }) => name);
   const unfinished = [...names].filter((name) => name.endsWith(UNFINISHED));
-  if (links.length === 0 && unfinished.length === 0) return [];
   await chmod(folder, 0o700);
   for (const name of unfinished) {
     const final = name.slice(0, -UNFINISHED.length);
     // The link is removed only after copying, so a copy whose link still exists may be incomplete.
-    if (names.has(final)) await rm(join(folder, name), { recursive: true });
+    if (names.has(final)) await removeTree(join(folder, name));
     else await rename(join(folder, name), join(folder, final));
   }
   const copied: string[] = [];

@@ -19,7 +19,12 @@ import type { CloneOptions, CloneResult } from './driver.ts';
 import { buildFolder, moveFolder, removeFolder } from './member-folder.ts';
 import { chooseDriver } from './probe.ts';
 import { dataIn, makeData } from './data-folder.ts';
-import { measureTask, ownTablespacesTask, shareWalTask } from './folder-tasks.ts';
+import {
+  lookAtTablespaces,
+  measureTask,
+  ownTablespacesTask,
+  shareWalTask,
+} from './folder-tasks.ts';
 import type { UsageMember, VolumeUsage } from './usage.ts';
 import type { ShareWalOptions, ShareWalResult } from './shared/wal-share.ts';
 import type { Marker } from '../contract/member-files.ts';
@@ -103,8 +108,12 @@ export async function openVolume(
   const { driver: chosen, why } = await chooseDriver(root, wanted);
   const driver = chosen === 'btrfs' ? btrfsDriver(account) : filesDriver(chosen, account);
   const inside = (dir: string): Promise<string> => insideOf(root, dir);
-  const ownTablespaces = async (dir: string, signal?: AbortSignal): Promise<string[]> =>
-    account.run(ownTablespacesTask, { data: await dataIn(dir, account) }, { signal });
+  const ownTablespaces = async (dir: string, signal?: AbortSignal): Promise<string[]> => {
+    const input = { data: await dataIn(dir, account) };
+    // Each start of a standby comes here, and should not wait for the process of bulk tasks.
+    if (!(await account.run(lookAtTablespaces, input))) return [];
+    return account.run(ownTablespacesTask, input, { signal });
+  };
   /**
    * Resolves only the parent: PostgreSQL's account could have replaced pg_wal by a link, which root
    * must not follow.

@@ -162,8 +162,8 @@ export async function rewind(options: RewindOptions): Promise<RewindResult> {
       signal,
     );
     const version = await versionFolder(reader, control);
-    const listing = await listTarget(dataDir, version);
-    const plan = planRewind(listing, await source.list(version), changed);
+    const listing = await listTarget(dataDir, version, signal);
+    const plan = planRewind(listing, await source.list(version, signal), changed);
     const cut = await cutting();
     signal.throwIfAborted();
 

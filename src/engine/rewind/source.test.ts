@@ -32,7 +32,7 @@ describe('RewindSource', () => {
   });
 
   it('names the source if it cannot be read', async () => {
-    await expect(answering(new Error('too many clients')).list('PG_18_1')).rejects.toMatchObject({
+    await expect(answering(new Error('too many clients')).flushEnd()).rejects.toMatchObject({
       code: 'postgres-failed',
       message: 'could not read from n2: too many clients',
     });

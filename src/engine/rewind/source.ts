@@ -14,6 +14,8 @@ import { refusal } from './refusal.ts';
 
 const QUERY_TIMEOUT_MS = 60_000;
 const CHECKPOINT_TIMEOUT_MS = 600_000;
+/** Every answer passes through the agent, so the list of files is fetched in portions. */
+const FILES_AT_ONCE = 500;
 
 /**
  * All statements that a rewind needs. The rewind runs as PostgreSQL's account, which must not know
@@ -26,11 +28,14 @@ const STATEMENTS = {
   flush: 'SELECT pg_current_wal_flush_lsn()::text AS lsn',
   checkpoint: 'CHECKPOINT',
   exists: `SELECT (pg_stat_file('pg_wal/' || $1, true)).size IS NOT NULL AS there`,
+  begin: 'BEGIN',
+  commit: 'COMMIT',
   /**
    * Lists all files below the data directory, and in a tablespace only those in the folder $1. Files
    * that are deleted in the meantime have no size.
    */
   list: `
+DECLARE files NO SCROLL CURSOR FOR
 WITH RECURSIVE found (path, size, isdir) AS (
   SELECT name, s.size, s.isdir FROM pg_ls_dir('.', true, false) AS name, pg_stat_file(name, true) AS s
   UNION ALL
@@ -40,6 +45,7 @@ WITH RECURSIVE found (path, size, isdir) AS (
     AND (found.path !~ '^pg_tblspc/[0-9]+$' OR name = $1)
 )
 SELECT path, size::float8 AS size, isdir FROM found WHERE isdir IS NOT NULL`,
+  fetch: `FETCH ${FILES_AT_ONCE} FROM files`,
   /** A range that has the same bytes as the one before it is not sent again. */
   read: `
 SELECT repeats, CASE WHEN repeats THEN NULL ELSE encode(bytes, 'base64') END AS chunk
@@ -174,11 +180,18 @@ export class RewindSource {
    * The files and folders of the source, without the contents of pg_wal.
    * @param version the name of PostgreSQL's version folder in each tablespace
    */
-  async list(version: string): Promise<Listing> {
-    const rows = await this.#query<{ path: string; size: number; isdir: boolean }>('list', [
-      version,
-    ]);
-    return new Map(rows.map((row) => [row.path, row.isdir ? null : row.size]));
+  async list(version: string, signal: AbortSignal): Promise<Listing> {
+    const listing = new Map<string, number | null>();
+    await this.#query('begin');
+    await this.#query('list', [version]);
+    for (;;) {
+      signal.throwIfAborted();
+      const rows = await this.#query<{ path: string; size: number; isdir: boolean }>('fetch');
+      for (const { path, size, isdir } of rows) listing.set(path, isdir ? null : size);
+      if (rows.length < FILES_AT_ONCE) break;
+    }
+    await this.#query('commit');
+    return listing;
   }
 
   /**

@@ -54,11 +54,16 @@ export async function checkTarget(
  * @param version the name of PostgreSQL's version folder in each tablespace. Only this folder is
  * listed, because other files in the location may belong to the user.
  */
-export async function listTarget(dataDir: string, version: string): Promise<Listing> {
+export async function listTarget(
+  dataDir: string,
+  version: string,
+  signal: AbortSignal,
+): Promise<Listing> {
   const listing = new Map<string, number | null>();
   const visit = async (folder: string): Promise<void> => {
     const only = /^pg_tblspc\/\d+$/.test(folder) ? version : null;
     for (const name of await readdir(join(dataDir, folder))) {
+      signal.throwIfAborted();
       if (only !== null && name !== only) continue;
       const path = folder === '' ? name : `${folder}/${name}`;
       const read = folder === 'pg_tblspc' ? stat : lstat;

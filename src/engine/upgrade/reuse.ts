@@ -87,7 +87,7 @@ export async function reuseFiles(options: ReuseOptions): Promise<ReuseResult> {
   const carried = await readCarried(source);
   requireRelated(options, carried, own, control);
   const major = (await readWhole(source, 'PG_VERSION'))?.toString().trim();
-  const listing = await source.list(`PG_${major}_${control.catalogVersion}`);
+  const listing = await source.list(`PG_${major}_${control.catalogVersion}`, signal);
   const walBytes = Number((await source.flushEnd()) - parseLsn(carried.start.redo));
   const plan = planFetch(listing, carried.folders, walBytes);
   for (const folder of [...plan.folders, ...Object.keys(carried.folders)])

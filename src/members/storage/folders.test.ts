@@ -3,6 +3,7 @@ import { rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeEach, describe, expect, it, test } from 'vitest';
 import { openAccount } from '../../system/account.ts';
+import { PgorbitError } from '../../system/errors.ts';
 import { identify } from '../../system/proc.ts';
 import { acquireLock, lockOwner, releaseLock } from '../../volume/lock.ts';
 import type { Volume } from '../../volume/volume.ts';
@@ -58,8 +59,8 @@ describe('remove', () => {
   });
 });
 
-test('the data of an interrupted rewind are set aside, not deleted', async () => {
-  const place = await placed('h1');
+/** The member as a new agent finds it, with the order to rewind its data. */
+function rewinding(place: Place, rewind: Member['data']['rewind']): Member {
   const upstream = { member: 'n2', address: '127.0.0.1', port: 5433 };
   const member = new Member(
     place,
@@ -77,14 +78,40 @@ test('the data of an interrupted rewind are set aside, not deleted', async () =>
       systemIdentifier: null,
     } as unknown as Orders,
   );
-  member.data.rewind = async ({ beforeWriting }) => {
+  member.data.rewind = rewind;
+  return member;
+}
+
+test('the data of an interrupted rewind are set aside, not deleted', async () => {
+  const place = await placed('h1');
+  const member = rewinding(place, async ({ beforeWriting }) => {
     await beforeWriting(0);
     throw new Error('killed');
-  };
+  });
   await rewindMember(member, AbortSignal.timeout(120_000));
+  expect(await MACHINE.readMarker(place.dir)).toMatchObject({ incarnation: 0, rewinding: 1 });
   await member.storage.setAside();
   expect(existsSync(place.dir)).toBe(false);
   expect(existsSync(join(`${place.dir}.aside-1`, 'data'))).toBe(true);
+});
+
+test('a rewind is given up when three agents have died in it, and no sooner', async () => {
+  const place = await placed('h1');
+  const { signal } = new AbortController();
+  const away = new PgorbitError('timed-out', 'the source is away');
+  for (let deaths = 0; deaths < 3; deaths++) {
+    // An attempt that ends does not count.
+    const waiting = rewinding(place, () => Promise.reject(away));
+    await expect(rewindMember(waiting, signal)).rejects.toMatchObject({ code: 'host-unreachable' });
+    await new Promise((died) => {
+      const dying = rewinding(place, () => new Promise(() => died(null)));
+      void rewindMember(dying, signal);
+    });
+  }
+  const last = rewinding(place, () => Promise.reject(away));
+  await rewindMember(last, signal);
+  expect(last.memory.rewindFailed).toBe(true);
+  expect(await MACHINE.readMarker(place.dir)).toMatchObject({ incarnation: 1 });
 });
 
 test.each([

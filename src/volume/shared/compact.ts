@@ -2,7 +2,7 @@
  * Gets back the space of overwritten data on btrfs, which frees an extent only when no block of it is in
  * use. Rewriting a range of the primary's file ends its use there; the replicas follow by a reclone.
  */
-import { task } from '../../system/account.ts';
+import { bulkTask, task } from '../../system/account.ts';
 import { exists } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
@@ -68,7 +68,7 @@ async function heldIn(files: readonly string[]): Promise<(place: number) => bool
 }
 
 /** The most wasteful files come first, and the ranges of each in their order, as extents span them. */
-export const planCompaction = task(
+export const planCompaction = bulkTask(
   'plan-compaction',
   async ({ dir, beside }: { dir: string; beside: string[] }, { signal }): Promise<Range[]> => {
     const files: Range[][] = [];

@@ -75,9 +75,15 @@ export async function rewindTo(
   hooks: { beforeWriting?: () => Promise<void>; signal?: AbortSignal } = {},
 ): Promise<RewindResult> {
   const sql = source.session();
+  const answer = answerFrom(sql);
   try {
     return await openDataDirectory(await postgresAccount(), target.data).rewind({
-      source: answerFrom(sql),
+      async source(...question) {
+        const rows = await answer(...question);
+        // An agent holds each answer, and every server has more files than this.
+        expect(rows.length).toBeLessThanOrEqual(500);
+        return rows;
+      },
       sourceName: 'the source',
       onProgress: () => {},
       beforeWriting: hooks.beforeWriting ?? (async () => {}),

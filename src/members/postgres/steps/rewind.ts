@@ -18,6 +18,8 @@ import { disksOf, waitForRoom } from '../../../model/space.ts';
  */
 const SPARE_MS = 100;
 const TOO_MANY_CONNECTIONS = '53300';
+/** One death of an agent may have any cause. After this many, the rewind counts as failed. */
+const MOST_DEATHS = 3;
 
 /**
  * Before the first change, the marker file is set to incarnation 0, so that the data count as
@@ -38,12 +40,14 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
   signal.throwIfAborted();
   const started = member.now();
   let begun = false;
+  let uncount: (() => Promise<void>) | undefined;
   const source = member.connections.to(from);
   try {
     if (from === goal.upstream) await source.makeSlot(goal.slot);
     // Older WAL would not show all pages that have changed.
     await member.wal.use();
     await requireRoom(member, 0);
+    uncount = await countAttempt(member);
     const {
       how,
       fork,
@@ -99,7 +103,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
         `${place.member} cannot be rewound while ${displayName(from)} is unavailable: ${toReport(error).message}`,
         { cause: error },
       );
-    if (!begun && toReport(error).code === 'volume-full') throw error;
+    if (!begun && ['volume-full', 'agent-failed'].includes(toReport(error).code)) throw error;
     member.memory.noteFailedRewind(record.incarnation);
     member.tell({
       level: 'warning',
@@ -108,7 +112,31 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
     });
   } finally {
     await source.close();
+    await uncount?.();
   }
+}
+
+/**
+ * Notes the attempt in the marker file, because an agent that dies can't note a failure.
+ * @returns a function that takes the note back, if the marker still has it
+ */
+async function countAttempt(member: Member): Promise<() => Promise<void>> {
+  const { place, folder, environment } = member;
+  const { machine, log } = environment;
+  const holding = await folder.holding();
+  if (holding.kind !== 'data') throw new PgorbitError('unsafe', `${place.dir} has no data`);
+  const { rewindsBegun = 0 } = holding.marker;
+  if (rewindsBegun >= MOST_DEATHS)
+    throw new PgorbitError('operation-failed', `its agent has died in ${rewindsBegun} attempts`);
+  await machine.writeMarker(place.dir, { ...holding.marker, rewindsBegun: rewindsBegun + 1 });
+  return async () => {
+    try {
+      if ((await machine.readMarker(place.dir))?.rewindsBegun !== undefined)
+        await machine.writeMarker(place.dir, holding.marker);
+    } catch (err) {
+      log.warn({ err }, 'could not note the end of a rewind');
+    }
+  };
 }
 
 async function requireRoom({ storage, place, orders }: Member, dataBytes: number): Promise<void> {
