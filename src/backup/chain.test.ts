@@ -1,7 +1,19 @@
 import { describe, expect, it } from 'vitest';
-import { formatHistory, parseHistory } from '../wal/history.ts';
-import { walChain } from './chain.ts';
-import { withAbandonment, type Abandonment } from './restore/abandoned.ts';
+import {
+  formatLsn,
+  type Lsn,
+  parseLsn,
+  parseSegmentName,
+  segmentName,
+  segmentStart,
+} from '../system/lsn.ts';
+import { SEED, seeded } from '../system/testing/random.ts';
+import { segmentTimeline } from '../wal/files.ts';
+import { formatHistory, parseHistory, type TimelineHistory } from '../wal/history.ts';
+import { ArchiveIndex } from './archive-index.ts';
+import { sampleSegments, segmentNamed, segmentsOf, walChain } from './chain.ts';
+import type { Chain, ChainInput, Segment } from './chain.ts';
+import { abandonmentIn, withAbandonment, type Abandonment } from './restore/abandoned.ts';
 
 const MB = 1 << 20;
 const seg = (timeline: number, number: number): string =>
@@ -14,9 +26,15 @@ const chain = (
   histories: [number, string][] = [],
   more: Partial<Parameters<typeof walChain>[0]> = {},
 ): ReturnType<typeof walChain> =>
-  walChain({ backup, own, archived, histories: new Map(histories), ...more });
+  walChain({
+    backup,
+    own,
+    archive: new ArchiveIndex(archived),
+    histories: new Map(histories),
+    ...more,
+  });
 const names = (found: ReturnType<typeof walChain>): string[] =>
-  found.segments.map(
+  segmentsOf(found).map(
     (one) => `${one.name}${one.partial ? ' partial' : ''}${one.archived ? '' : ' own'}`,
   );
 
@@ -71,9 +89,9 @@ describe('walChain', () => {
   });
 
   it('refuses a backup of a later timeline whose history is gone', () => {
-    expect(() =>
-      walChain({ backup: { ...backup, timeline: 2 }, own, archived: [], histories: new Map() }),
-    ).toThrow(expect.objectContaining({ code: 'backup-damaged' }));
+    expect(() => chain([], [], { backup: { ...backup, timeline: 2 } })).toThrow(
+      expect.objectContaining({ code: 'backup-damaged' }),
+    );
   });
 });
 
@@ -118,4 +136,139 @@ describe('walChain after restores in place', () => {
   it('lacks the first segment of the new timeline until that is archived', () => {
     expect(chain(archived.slice(0, -1), histories).missing).toEqual([seg(4, 5)]);
   });
+});
+
+/** What walChain() means, found by visiting every segment. */
+function visitEach(
+  input: ChainInput,
+  names: readonly string[],
+  history: TimelineHistory,
+): Pick<Chain, 'missing' | 'end' | 'pruned'> & { segments: Segment[] } {
+  const size = input.backup.segmentSize;
+  const archived = new Set(names);
+  const inBackup = new Set(input.own);
+  const isPruned = (start: Lsn): boolean =>
+    start < (input.archive.horizon.get(segmentTimeline(history, start, size)) ?? 0n);
+  const find = (start: Lsn): Segment | string => {
+    const name = segmentName(segmentTimeline(history, start, size), start, size);
+    if (archived.has(name) && !isPruned(start))
+      return { name, start, archived: true, partial: false };
+    if (inBackup.has(name)) return { name, start, archived: false, partial: false };
+    return archived.has(`${name}.partial`) ? { name, start, archived: true, partial: true } : name;
+  };
+  const last = [...input.own, ...names.map((name) => name.replace(/\.partial$/, ''))].reduce<Lsn>(
+    (most, name) => {
+      const id = parseSegmentName(name, size);
+      return id !== null &&
+        id.start > most &&
+        id.timeline === segmentTimeline(history, id.start, size)
+        ? id.start
+        : most;
+    },
+    0n,
+  );
+  const segments: Segment[] = [];
+  const missing: string[] = [];
+  let end: Lsn | null = null;
+  const first = segmentStart(parseLsn(input.backup.startLsn), size);
+  const least = segmentStart(parseLsn(input.backup.stopLsn) - 1n, size);
+  const fork = history.parents.findLast((entry) => abandonmentIn(entry) !== null)?.switchpoint;
+  const stop = [last, least, segmentStart(fork ?? 0n, size)].reduce((a, b) => (a > b ? a : b));
+  const isCutOff = (start: Lsn): boolean =>
+    start > least &&
+    !inBackup.has(segmentName(segmentTimeline(history, start, size), start, size)) &&
+    (isPruned(start) ||
+      (isPruned(start - BigInt(size)) &&
+        !history.parents.some(({ switchpoint }) => switchpoint === start)));
+  for (let start = first; start <= stop; start += BigInt(size)) {
+    if (isCutOff(start)) return { segments, missing, end: end ?? start, pruned: true };
+    const found = find(start);
+    if (typeof found === 'string') {
+      missing.push(found);
+      end ??= start;
+    } else {
+      segments.push(found);
+      if (found.partial && start < stop) {
+        missing.push(found.name);
+        end ??= start;
+      }
+    }
+  }
+  const next = stop + BigInt(size);
+  return {
+    segments,
+    missing,
+    end: end ?? next,
+    ...(isCutOff(next) && { pruned: true }),
+  };
+}
+
+it('equals a visit of each segment, in archives with gaps, timelines and retention', () => {
+  const seen = { whole: 0, missing: 0, pruned: 0, forked: 0, partial: 0 };
+  for (let seed = SEED; seed < SEED + 300; seed++) {
+    const random = seeded(seed);
+    const upTo = (most: number): number => random(most + 1);
+    const at = (number: number, offset = 0): string => formatLsn(BigInt(number * MB + offset));
+    const anywhere = (number: number): string => at(number, upTo(1) * 0x100);
+    const [second, third] = [3 + upTo(10), 14 + upTo(10)];
+    const fork = `1\t${anywhere(second)}\tfailover\n`;
+    const three = parseHistory(3, `${fork}2\t${anywhere(third)}\tfailover\n`);
+    const left = { timeline: 2, lsn: at(30), ms: 1000 };
+    const texts = [fork, formatHistory(upTo(1) ? three : withAbandonment(three, left))];
+    const histories = new Map(texts.slice(0, upTo(2)).map((text, i) => [i + 2, text]));
+    const lossOneIn = [5, 30, 1000][upTo(2)]!;
+    const archived = [1, second, third]
+      .slice(0, histories.size + 1)
+      .flatMap((first, i) =>
+        Array.from({ length: 10 + upTo(20) }, (_, n) => seg(i + 1, first + n)).flatMap((name) =>
+          random(lossOneIn) > 0
+            ? [name]
+            : [[], [`${name}.partial`], [name, `${name}.partial`]][upTo(2)]!,
+        ),
+      );
+    const horizon = new Map([1, 2].slice(0, upTo(2)).map((one) => [one, BigInt(upTo(15) * MB)]));
+    // All backups share the index, as they do in a listing.
+    const archive = new ArchiveIndex(archived, horizon);
+    for (let first = 1; first < 30; first += 1 + upTo(3)) {
+      const timeline = Math.min(histories.size + 1, first > third ? 3 : first > second ? 2 : 1);
+      const last = first + 1 + upTo(2);
+      const input: ChainInput = {
+        backup: { timeline, startLsn: at(first, 0x28), stopLsn: anywhere(last), segmentSize: MB },
+        own: Array.from({ length: last - first + upTo(1) }, (_, n) => seg(timeline, first + n)),
+        archive,
+        histories,
+        moment: [{}, { ms: 500 }, { timeline: 1 }][upTo(2)],
+      };
+      const found = walChain(input);
+      const { segments, ...wanted } = visitEach(input, archived, found.history);
+      const { missing, end, pruned } = found;
+      const [from, before, count] = [
+        parseLsn(anywhere(upTo(30))),
+        parseLsn(anywhere(upTo(40))),
+        1 + upTo(5),
+      ];
+      const whole = segments.filter((one) => one.archived && !one.partial && one.start < before);
+      const name = seg(1 + upTo(2), upTo(30));
+      expect(
+        [
+          { missing, end, pruned },
+          segmentsOf(found),
+          segmentsOf(found, { from, before, last: count }),
+          sampleSegments(found, before, count),
+          segmentNamed(found, name),
+        ],
+        `seed ${seed}`,
+      ).toEqual([
+        wanted,
+        segments,
+        segments.filter(({ start }) => start + BigInt(MB) > from && start < before).slice(-count),
+        whole.filter((_, i) => i % Math.ceil(whole.length / count) === 0),
+        segments.find((one) => one.name === name),
+      ]);
+      seen[pruned ? 'pruned' : missing.length > 0 ? 'missing' : 'whole']++;
+      if (found.history.timeline > timeline) seen.forked++;
+      if (segments.some(({ partial }) => partial)) seen.partial++;
+    }
+  }
+  expect(Math.min(...Object.values(seen))).toBeGreaterThan(100);
 });

@@ -2,22 +2,39 @@
 import { PgorbitError } from '../system/errors.ts';
 import { segmentTimeline } from '../wal/files.ts';
 import { type TimelineHistory, isAncestor, parseHistory } from '../wal/history.ts';
+import { type ArchiveIndex, startIn } from './archive-index.ts';
 import { type Moment, abandonmentIn, timelineOf } from './restore/abandoned.ts';
-import { type Lsn, parseLsn, parseSegmentName, segmentName, segmentStart } from '../system/lsn.ts';
+import {
+  type Lsn,
+  minLsn,
+  parseLsn,
+  parseSegmentName,
+  segmentName,
+  segmentStart,
+} from '../system/lsn.ts';
 
 export interface ChainInput {
   backup: { timeline: number; startLsn: string; stopLsn: string; segmentSize: number };
   /** Names of the files in the backup's own pg_wal. */
   own: readonly string[];
-  /** Names of the files in the archive, including `.partial` and `.history` files. */
-  archived: readonly string[];
+  archive: ArchiveIndex;
   /** The text of each history file in the backup or the archive, by timeline. */
   histories: ReadonlyMap<number, string>;
-  /** For each timeline, the position before which retention has removed its archived WAL. */
-  horizon?: ReadonlyMap<number, Lsn>;
   /** After a restore in place, the target decides which timeline is followed. */
   moment?: Moment | undefined;
 }
+
+export interface Segment {
+  name: string;
+  start: Lsn;
+  /** False for a segment that only the backup itself has. */
+  archived: boolean;
+  /** True for an incomplete segment. */
+  partial: boolean;
+}
+
+/** Consecutive segments of the same kind. `to` is the end of the last one. */
+type Run = Pick<Segment, 'archived' | 'partial'> & { from: Lsn; to: Lsn };
 
 export interface Chain {
   /** The newest timeline whose history contains the backup's end. */
@@ -26,11 +43,9 @@ export interface Chain {
   abandoned?: true;
   /** Where the WAL of `history` ends for good, if a restore in place came after that moment. */
   closedAt?: Lsn;
-  /**
-   * The segments that a restore replays, in order. `archived` is false for a segment that only the
-   * backup itself has. `partial` is true for an incomplete segment.
-   */
-  segments: { name: string; start: Lsn; archived: boolean; partial: boolean }[];
+  segmentSize: number;
+  /** What a restore replays, in order. segmentsOf() names the segments, which may be very many. */
+  runs: Run[];
   /**
    * Segments that neither the archive nor the backup has in full, except an incomplete newest one.
    */
@@ -49,33 +64,16 @@ export interface Chain {
  * the history of the backup's timeline is missing.
  */
 export function walChain(input: ChainInput): Chain {
-  const { backup } = input;
+  const { backup, archive } = input;
   const size = backup.segmentSize;
-  const { history, ...line } = newestHistory(input);
-  const archived = new Set(input.archived);
+  const { history, ...fate } = newestHistory(input);
   const own = new Set(input.own);
+  const line = archive.lineOf(history, size);
   // An interrupted removal leaves some of these segments, and the next one takes them away.
   const isPruned = (start: Lsn): boolean =>
-    start < (input.horizon?.get(segmentTimeline(history, start, size)) ?? 0n);
-  const find = (start: Lsn): Chain['segments'][number] | string => {
-    const name = segmentName(segmentTimeline(history, start, size), start, size);
-    if (archived.has(name) && !isPruned(start))
-      return { name, start, archived: true, partial: false };
-    if (own.has(name)) return { name, start, archived: false, partial: false };
-    return archived.has(`${name}.partial`) ? { name, start, archived: true, partial: true } : name;
-  };
-  const last = [
-    ...input.own,
-    ...input.archived.map((name) => name.replace(/\.partial$/, '')),
-  ].reduce<Lsn>((most, name) => {
-    const id = parseSegmentName(name, size);
-    return id !== null &&
-      id.start > most &&
-      id.timeline === segmentTimeline(history, id.start, size)
-      ? id.start
-      : most;
-  }, 0n);
-  const segments: Chain['segments'] = [];
+    start < (archive.horizon.get(segmentTimeline(history, start, size)) ?? 0n);
+  const stretchEnds = new Map(line.stretches.map(({ from, to }) => [from, to]));
+  const runs: Run[] = [];
   const missing: string[] = [];
   let end: Lsn | null = null;
   const first = segmentStart(parseLsn(backup.startLsn), size);
@@ -83,38 +81,97 @@ export function walChain(input: ChainInput): Chain {
   const least = segmentStart(parseLsn(backup.stopLsn) - 1n, size);
   // Without the first segment after a restore in place, PostgreSQL would replay the abandoned one.
   const fork = history.parents.findLast((entry) => abandonmentIn(entry) !== null)?.switchpoint;
-  const stop = [last, least, segmentStart(fork ?? 0n, size)].reduce((a, b) => (a > b ? a : b));
+  const stop = [
+    ...input.own.map((name) => startIn(history, name, size) ?? 0n),
+    line.last,
+    least,
+    segmentStart(fork ?? 0n, size),
+  ].reduce((a, b) => (a > b ? a : b));
+  const around = line.stretches.find(({ from, to }) => from < first && first < to);
+  if (around !== undefined) stretchEnds.set(first, around.to);
   // The backup's copy of its last segment may be incomplete, so only a new timeline continues it.
   const isCutOff = (start: Lsn): boolean =>
     start > least &&
-    !own.has(segmentName(segmentTimeline(history, start, size), start, size)) &&
+    !own.has(nameAt(history, start, size)) &&
     (isPruned(start) ||
       (isPruned(start - BigInt(size)) &&
         !history.parents.some(({ switchpoint }) => switchpoint === start)));
-  for (let start = first; start <= stop; start += BigInt(size)) {
-    if (isCutOff(start))
-      return { history, ...line, segments, missing, end: end ?? start, pruned: true };
-    const found = find(start);
-    if (typeof found === 'string') {
-      missing.push(found);
-      end ??= start;
-    } else {
-      segments.push(found);
-      if (found.partial && start < stop) {
-        missing.push(found.name);
-        end ??= start;
-      }
+  const known = { history, ...fate, segmentSize: size, runs, missing };
+  for (let from = first, to; from <= stop; from = to) {
+    if (isCutOff(from)) return { ...known, end: end ?? from, pruned: true };
+    const name = nameAt(history, from, size);
+    to = stretchEnds.get(from) ?? from + BigInt(size);
+    const archived = stretchEnds.has(from);
+    if (archived || own.has(name)) {
+      runs.push({ from, to, archived, partial: false });
+      continue;
     }
+    const partial = archive.has(`${name}.partial`);
+    if (partial) runs.push({ from, to, archived: true, partial });
+    if (partial && from === stop) continue;
+    missing.push(name);
+    end ??= from;
   }
   const next = stop + BigInt(size);
-  return {
-    history,
-    ...line,
-    segments,
-    missing,
-    end: end ?? next,
-    ...(isCutOff(next) && { pruned: true }),
-  };
+  return { ...known, end: end ?? next, ...(isCutOff(next) && { pruned: true }) };
+}
+
+const nameAt = (history: TimelineHistory, start: Lsn, size: number): string =>
+  segmentName(segmentTimeline(history, start, size), start, size);
+
+export interface Selection {
+  /** Only segments that end after this position. */
+  from?: Lsn;
+  /** Only segments that begin before this position. */
+  before?: Lsn | undefined;
+  /** Only so many, from the end. */
+  last?: number;
+}
+
+/** The segments that a restore replays, in order. */
+export function segmentsOf(
+  { history, runs, segmentSize }: Chain,
+  { from = 0n, before, last = Infinity }: Selection = {},
+): Segment[] {
+  const size = BigInt(segmentSize);
+  const found: Segment[] = [];
+  for (const { archived, partial, ...run } of runs.toReversed()) {
+    const to = minLsn(run.to, before ?? run.to);
+    if (to <= run.from) continue;
+    let start = segmentStart(to - 1n, segmentSize);
+    for (; start >= run.from && start + size > from && found.length < last; start -= size)
+      found.push({ name: nameAt(history, start, segmentSize), start, archived, partial });
+  }
+  return found.reverse();
+}
+
+/** The segment with this name, if a restore replays it. */
+export function segmentNamed(chain: Chain, name: string): Segment | undefined {
+  const from = startIn(chain.history, name, chain.segmentSize);
+  return from === null ? undefined : segmentsOf(chain, { from, before: from + 1n })[0];
+}
+
+/** About `count` of the complete archived segments that begin before `before`, evenly spread. */
+export function sampleSegments(chain: Chain, before: Lsn, count: number): Segment[] {
+  const size = BigInt(chain.segmentSize);
+  const runs = chain.runs
+    .filter(({ archived, partial, from }) => archived && !partial && from < before)
+    .map(({ from, to }) => ({
+      from,
+      length: Number((minLsn(to, before) - from + size - 1n) / size),
+    }));
+  const step = Math.ceil(runs.reduce((sum, { length }) => sum + length, 0) / count);
+  const found: Segment[] = [];
+  let i = 0;
+  for (const { from, length } of runs) {
+    for (; i < length; i += step) {
+      const start = from + BigInt(i) * size;
+      const name = nameAt(chain.history, start, chain.segmentSize);
+      found.push({ name, start, archived: true, partial: false });
+    }
+    i -= length;
+  }
+  return found;
 }
 
 /** The newest timeline whose history contains the backup's end. Timeline 1 has no history file. */
@@ -122,7 +179,7 @@ function newestHistory({
   backup,
   histories,
   own,
-  horizon,
+  archive: { horizon },
   moment = {},
 }: ChainInput): Pick<Chain, 'history' | 'abandoned' | 'closedAt'> {
   // A timeline that begins within the backup's WAL needs its own copy of that segment.
@@ -130,7 +187,7 @@ function newestHistory({
     const id = parseSegmentName(name, backup.segmentSize);
     if (id === null) return false;
     const timeline = segmentTimeline(history, id.start, backup.segmentSize);
-    return timeline > backup.timeline && id.start < (horizon?.get(timeline) ?? 0n);
+    return timeline > backup.timeline && id.start < (horizon.get(timeline) ?? 0n);
   };
   const point = { timeline: backup.timeline, lsn: parseLsn(backup.stopLsn) };
   const parsed = [...histories]

@@ -24,6 +24,7 @@ import type { SystemFolder } from './repository.ts';
 import { abandonmentIn } from './restore/abandoned.ts';
 import { isSameHistory } from './restore/copy-note.ts';
 import type { Target } from './restore/target.ts';
+import { segmentsOf } from './chain.ts';
 import { chainOf } from './verify.ts';
 
 /** A position that a primary has reached; `at` is a time at which it certainly was one. */
@@ -68,9 +69,10 @@ interface Rivalry {
 
 /** Null if the folder has one history. Damage is left to those who need the damaged file. */
 async function readRivalry(
-  system: SystemFolder,
+  folder: SystemFolder,
   infos: readonly BackupInfo[],
 ): Promise<Rivalry | null> {
+  const system = folder.snapshot();
   const { histories } = await readTimelines(system, infos).catch(ifDamaged({ histories: [] }));
   const [present] = histories
     .filter(({ parents }) => parents.length > 0)
@@ -136,7 +138,7 @@ async function archiveEnd(
   if (info === undefined) return null;
   const chain = await chainOf(system, info, { timeline });
   if (chain.abandoned) return null;
-  const beyondGap = chain.missing.length > 0 ? chain.segments.at(-1)?.start : undefined;
+  const beyondGap = chain.missing.length > 0 ? segmentsOf(chain, { last: 1 })[0]?.start : undefined;
   return { timeline, lsn: beyondGap ?? (await withExactEnd(system, info, chain)).end };
 }
 

@@ -1,8 +1,9 @@
 /** Finds out which backups of a database system count, and how far back they reach. */
 import type { BackupInfo } from '../contract/backups.ts';
-import { parseLsn } from '../system/lsn.ts';
+import { compareLsn, parseLsn } from '../system/lsn.ts';
 import { readComplete } from './archive/complete.ts';
 import { lostEnd } from './archive/end.ts';
+import { segmentNamed } from './chain.ts';
 import {
   incompleteAmong,
   isWhole,
@@ -31,10 +32,11 @@ export interface Coverage {
  * @param damaged the segments that count as missing; by default, the recorded ones
  */
 export async function readCoverage(
-  system: SystemFolder,
+  folder: SystemFolder,
   isSharded: boolean,
   damaged?: ReadonlySet<string>,
 ): Promise<Coverage> {
+  const system = folder.snapshot();
   const { infos } = await readDescriptions(system);
   const incomplete = incompleteAmong(infos, await readDatanodes(system, infos));
   const usable = usableAmong(infos, incomplete).filter((info) => !isSharded || isWhole(info));
@@ -53,12 +55,13 @@ async function leadingToPresent(
   infos: BackupInfo[],
   damaged: ReadonlySet<string>,
 ): Promise<BackupInfo[]> {
+  // The WAL that it promises is then certainly in the listing.
+  const complete = await readComplete(system).catch(() => null);
   const { histories } = await readTimelines(system, infos);
   const present = histories.toSorted((a, b) => b.timeline - a.timeline)[0];
   const past = infos.filter((info) => present === undefined || contains(present, info));
   const horizon = await readHorizon(system);
-  const complete = await readComplete(system).catch(() => null);
-  // Each chain lists the archive, so backups are skipped where the answer is certain.
+  // Backups are skipped where the answer is certain.
   let from = 0n;
   for (const [i, info] of past.entries()) {
     const stop = parseLsn(info.stopLsn);
@@ -66,7 +69,10 @@ async function leadingToPresent(
       continue;
     const chain = await chainOf(system, info).catch(ifDamaged(null));
     if (chain === null || chain.pruned) continue;
-    const broken = chain.segments.findLast(({ name }) => damaged.has(name));
+    const broken = [...damaged]
+      .flatMap((name) => segmentNamed(chain, name) ?? [])
+      .sort((a, b) => compareLsn(a.start, b.start))
+      .at(-1);
     if (broken !== undefined) from = broken.start;
     else if (chain.missing.length > 0 || (await lostEnd(system, chain, complete)) !== null)
       from = chain.end;

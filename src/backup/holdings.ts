@@ -86,7 +86,7 @@ export async function readTimelines(
     if (text !== null) found.set(timeline!, parseHistory(timeline!, text.toString('utf8')));
   };
   let last = '';
-  for await (const name of system.store.names(system.key('wal'))) {
+  for (const name of await system.archived()) {
     if (!/^[0-9A-F]{24}(\.partial)?$/.test(name)) await note(name, () => system.wal(name));
     else if (name > last) last = name;
   }

@@ -8,9 +8,10 @@ import { chainOf } from './verify.ts';
 
 /** Whether `history` lacks the last transaction that a restore to `latest` gives. Throws as that does. */
 export async function leavesBehind(
-  system: SystemFolder,
+  folder: SystemFolder,
   history: TimelineHistory,
 ): Promise<boolean> {
+  const system = folder.snapshot();
   const { infos } = await readDescriptions(system);
   const { histories } = await readTimelines(system, infos);
   const info = await backupAmong(infos, histories, { kind: 'latest' }, (one) =>

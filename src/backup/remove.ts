@@ -28,7 +28,7 @@ import {
   type Policy,
   type Pruning,
 } from './prune.ts';
-import type { SystemFolder } from './repository.ts';
+import { SystemFolder } from './repository.ts';
 import { hasRivals, refusePruningRivals } from './compat.ts';
 import type { Held } from './store.ts';
 import { isFormer } from './succession.ts';
@@ -60,7 +60,7 @@ const ALL: Policy = { newest: Infinity };
  * `unsafe`, `backup-damaged`, `wal-invalid`.
  */
 export async function pruneBackups(
-  system: SystemFolder,
+  folder: SystemFolder,
   keep: Policy | number,
   options: RemoveOptions = {},
 ): Promise<Removed> {
@@ -69,7 +69,7 @@ export async function pruneBackups(
       hint: 'to remove all of them, name each: `pgorbit backup rm BACKUP`',
     });
   const policy = typeof keep === 'number' ? { newest: keep } : keep;
-  return removing(system, options, async (removal) => {
+  return removing(folder, options, async (removal, system) => {
     const { infos, unreadable } = await readDescriptions(system);
     const datanodes = await readDatanodes(system, infos);
     const [unknown] = [...unreadable, ...datanodes.flatMap((one) => one.unreadable)];
@@ -109,11 +109,11 @@ export async function pruneBackups(
  * or other backups build on it.
  */
 export function removeBackup(
-  system: SystemFolder,
+  folder: SystemFolder,
   label: string,
   options: RemoveOptions = {},
 ): Promise<Removed> {
-  return removing(system, options, async (removal) => {
+  return removing(folder, options, async (removal, system) => {
     await requireBackup(system, label);
     if ((await readPins(system)).has(label))
       throw new PgorbitError('unsafe', `${label} is pinned`, {
@@ -159,8 +159,8 @@ async function removeParts(
   options: RemoveOptions & { policy: Policy },
 ): Promise<string[]> {
   const segments: string[][] = [];
-  for (const { system } of datanodes)
-    await removing(system, options, async (removal) => {
+  for (const datanode of datanodes)
+    await removing(datanode.system, options, async (removal, system) => {
       const { infos, unreadable } = await readDescriptions(system);
       const pinned = await readPins(system);
       const free = infos
@@ -230,10 +230,11 @@ async function requireBackup(system: SystemFolder, label: string): Promise<void>
     });
 }
 
+/** `work` gets a snapshot, which is made while the locks are held. */
 async function removing<T>(
   system: SystemFolder,
   options: RemoveOptions,
-  work: (removal: Removal) => Promise<T>,
+  work: (removal: Removal, system: SystemFolder) => Promise<T>,
 ): Promise<T> {
   const locks: Held[] = [];
   try {
@@ -241,7 +242,8 @@ async function removing<T>(
       locks.push(await system.lock(REMOVAL, true));
       locks.push(await lockPins(system, REMOVAL, true));
     }
-    return await work(new Removal(system, locks, options));
+    const snapshot = new SystemFolder(system.store, system.name).snapshot();
+    return await work(new Removal(snapshot, locks, options), snapshot);
   } finally {
     for (const held of locks.toReversed()) await held.release();
   }
@@ -280,13 +282,11 @@ class Removal {
   async wal(infos: readonly BackupInfo[], isUnneeded: Pruning['isUnneeded']): Promise<string[]> {
     const system = this.#system;
     if ((await listPins(system)).some(({ restore }) => restore !== null)) return [];
-    const names: string[] = [];
-    for await (const name of system.store.names(system.key('wal')))
-      if (isUnneeded(name)) names.push(name);
+    const names = (await system.archived()).filter(isUnneeded);
     if (names.length === 0) return names;
     const size = infos[0]!.segmentSize;
     const horizon = await readHorizon(system);
-    for (const name of names.sort()) {
+    for (const name of names) {
       const { timeline, lsn } = startOf(name, size)!;
       if (lsn >= (horizon.get(timeline) ?? 0n)) horizon.set(timeline, lsn + BigInt(size));
     }

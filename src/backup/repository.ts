@@ -10,6 +10,7 @@
  *       backups/<label>/pieces/, index-*       in place of data/, if it is bundled (pack/pieces.ts)
  *       wal/                                   archived segments (.partial: incomplete), .history
  *       sums/<segment>                         CRC-32C of each archived segment
+ *       pending/<segment>                      its upload may be overtaken (archive/pending.ts)
  *       points/                                the restore points in the archived WAL (points.ts)
  *       timelines/                             whose history each timeline is (origins.ts)
  *       complete.json                          the time up to which all commits are archived
@@ -19,6 +20,7 @@
  * The store does not list a backup's folder until the backup is complete (`Store.publish`).
  */
 import { PgorbitError } from '../system/errors.ts';
+import { settledNames } from './archive/pending.ts';
 import { FolderStore } from './folder-store.ts';
 import { INFO_FILE, decodeInfo, isLabel, damaged, ifDamaged } from './info.ts';
 import { isEncrypted } from './pack/age.ts';
@@ -156,6 +158,19 @@ export class SystemFolder {
       .map((name) => new SystemFolder(store, name));
   }
 
+  /**
+   * The same folder for one decision: it lists the archive and the backups, and reads a description,
+   * only the first time. Code that waits for a change must not use it.
+   */
+  snapshot(): SystemFolder {
+    return new Snapshot(this.store, this.name);
+  }
+
+  /** Calls `read`. A snapshot does so only the first time for each `key`. */
+  once<T>(_key: string, read: () => Promise<T>): Promise<T> {
+    return read();
+  }
+
   key(...parts: string[]): string {
     return [this.name, ...parts].join('/');
   }
@@ -180,15 +195,21 @@ export class SystemFolder {
   }
 
   /** Labels of the complete backups, from old to new. */
-  async labels(): Promise<string[]> {
+  labels(): Promise<readonly string[]> {
+    return this.once('labels', () => this.#labelsNow());
+  }
+
+  async #labelsNow(): Promise<string[]> {
     return (await this.store.folders(this.key('backups'))).filter(isLabel);
   }
 
   /** The sorted names of the files in the WAL archive. */
-  async archived(): Promise<string[]> {
-    const names: string[] = [];
-    for await (const name of this.store.names(this.key('wal'))) names.push(name);
-    return names.sort();
+  archived(): Promise<readonly string[]> {
+    return this.once('archived', async () => {
+      const names: string[] = [];
+      for await (const name of settledNames(this.store, this.name)) names.push(name);
+      return names.sort();
+    });
   }
 
   /**
@@ -206,11 +227,15 @@ export class SystemFolder {
   }
 
   /** Throws PgorbitError `no-such-backup`, or `backup-damaged` with the name of the file. */
-  async info(label: string): Promise<BackupInfo> {
+  info(label: string): Promise<BackupInfo> {
+    return this.once(`info ${label}`, () => this.#readInfo(label));
+  }
+
+  async #readInfo(label: string): Promise<BackupInfo> {
     const key = this.key('backups', label, INFO_FILE);
     const text = await this.store.get(key);
     if (text !== null) return decodeInfo(text, this.store.path(key));
-    if (!(await this.labels()).includes(label))
+    if (!(await this.#labelsNow()).includes(label))
       throw new PgorbitError('no-such-backup', `there is no backup ${label} in ${this.path()}`, {
         hint: '`pgorbit backup ls` lists the backups',
       });
@@ -236,6 +261,19 @@ export class SystemFolder {
   /** Removes a backup. It disappears from `labels` before its first file is deleted. */
   remove(label: string): Promise<void> {
     return this.store.remove(this.key('backups', label), INFO_FILE);
+  }
+}
+
+class Snapshot extends SystemFolder {
+  readonly #known = new Map<string, Promise<unknown>>();
+
+  override snapshot(): SystemFolder {
+    return this;
+  }
+
+  override once<T>(key: string, read: () => Promise<T>): Promise<T> {
+    if (!this.#known.has(key)) this.#known.set(key, read());
+    return this.#known.get(key) as Promise<T>;
   }
 }
 

@@ -19,6 +19,7 @@ import type { Store } from './store.ts';
 import { flip, query, sourceOf, startCopy, takeOptions } from './testing/server.ts';
 import { takeBackup } from './take.ts';
 import { verifyStored } from './verify.ts';
+import { segmentsOf } from './chain.ts';
 import {
   cleanUpIn,
   errorOf,
@@ -32,7 +33,7 @@ const VERIFY = '/usr/lib/postgresql/15/bin/pg_verifybackup';
 const cleanup = cleanUpIn(afterEach);
 
 /** The repository's published backups, and its other entries. */
-async function contents(store: Store): Promise<{ labels: string[]; folders: string[] }> {
+async function contents(store: Store): Promise<{ labels: readonly string[]; folders: string[] }> {
   const [system] = await SystemFolder.all(store);
   return {
     labels: (await system?.labels()) ?? [],
@@ -96,7 +97,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect(await system.labels()).toEqual([info.label]);
     const verdict = await verifyStored(system, info.label);
     expect(verdict.problems).toEqual([]);
-    expect(verdict.chain!.segments.map(({ name }) => name)).toEqual(
+    expect(segmentsOf(verdict.chain!).map(({ name }) => name)).toEqual(
       info.wal.map(({ name }) => name).filter((name) => name.length === 24),
     );
     const data = system.dataDir(info.label);

@@ -7,7 +7,8 @@ import { parseHistoryFileName } from '../wal/history.ts';
 import { readComplete } from './archive/complete.ts';
 import { lostEnd, withExactEnd } from './archive/end.ts';
 import { PARTIAL } from './archive/writer.ts';
-import { type Chain, walChain } from './chain.ts';
+import { ArchiveIndex } from './archive-index.ts';
+import { type Chain, segmentsOf, walChain } from './chain.ts';
 import { FolderStore } from './folder-store.ts';
 import { noteGap } from './gaps.ts';
 import { HEADERS } from './incremental/header.ts';
@@ -141,38 +142,55 @@ async function checkAll(
 
 /**
  * Determines the WAL that follows a backup, by the names of the archived files and the timeline
- * histories.
+ * histories. For several backups, `system` should be a snapshot.
  */
 export async function chainOf(
   system: SystemFolder,
   info: BackupInfo,
   moment?: Moment,
 ): Promise<Chain> {
-  const archived = await system.archived();
-  const histories = new Map<number, string>();
+  const own = info.wal.map(({ name }) => name);
+  const { archive, archivedHistories } = await system.once('index', async () => {
+    const names = await system.archived();
+    return {
+      archivedHistories: await readHistories(names, (name) =>
+        system.store.get(system.key('wal', name)),
+      ),
+      archive: new ArchiveIndex(names, await readHorizon(system)),
+    };
+  });
   const { get } = generationIn(system.store, system.key('backups', info.label), info);
-  for (const { name } of info.wal) {
-    const timeline = parseHistoryFileName(name);
-    if (timeline === null) continue;
-    const text = await get(`pg_wal/${name}`);
-    if (text !== null) histories.set(timeline, text.toString('utf8'));
+  const ownHistories = await system.once(`histories ${info.label}`, () =>
+    readHistories(own, (name) => get(`pg_wal/${name}`)),
+  );
+  const histories = new Map([...ownHistories, ...archivedHistories]);
+  const isStored = (name: string): Promise<boolean> =>
+    system.once(`has ${name}`, async () => !!(await system.store.stat(system.key('wal', name))));
+  for (;;) {
+    const chain = walChain({ backup: info, own, archive, histories, moment });
+    const [first] = chain.missing;
+    if (first === undefined) return chain;
+    // A list is not made in an instant, and may lack a segment that has arrived meanwhile.
+    if (archive.has(first) || !(await isStored(first))) {
+      noteGap(info);
+      return chain;
+    }
+    archive.add(first);
   }
-  for (const name of archived) {
+}
+
+/** The text of the history files among `names`, by timeline. */
+async function readHistories(
+  names: readonly string[],
+  read: (name: string) => Promise<Buffer | null>,
+): Promise<Map<number, string>> {
+  const histories = new Map<number, string>();
+  for (const name of names) {
     const timeline = parseHistoryFileName(name);
-    const text = timeline === null ? null : await system.store.get(system.key('wal', name));
+    const text = timeline === null ? null : await read(name);
     if (timeline !== null && text !== null) histories.set(timeline, text.toString('utf8'));
   }
-  const own = info.wal.map(({ name }) => name);
-  const chain = walChain({
-    backup: info,
-    own,
-    archived,
-    histories,
-    moment,
-    horizon: await readHorizon(system),
-  });
-  if (chain.missing.length > 0) noteGap(info);
-  return chain;
+  return histories;
 }
 
 /**
@@ -244,7 +262,7 @@ async function checkArchive(
   // Without the WAL that was written during the backup, a restored server can't become consistent.
   const own = new Set(info.wal.map(({ name }) => name));
   let newest: string | undefined;
-  for (const segment of chain.segments) {
+  for (const segment of segmentsOf(chain)) {
     options.signal?.throwIfAborted();
     if (!segment.archived) continue;
     // An incomplete segment has no checksum, but it may fail to decrypt or to decompress.

@@ -70,13 +70,14 @@ export interface StoredList {
   damaged: { path: string; message: string }[];
 }
 
-/** Lists all backups of the selected cluster and group. */
+/** Lists all backups of the selected cluster and group. `systems` are snapshots. */
 export async function listStored(
   control: Control,
   options: StoredOptions,
 ): Promise<StoredList & { systems: SystemFolder[] }> {
   const { store, whose } = await openSelected(control, options);
-  const systems = await systemsOf(await SystemFolder.all(store), whose);
+  const all = (await SystemFolder.all(store)).map((system) => system.snapshot());
+  const systems = await systemsOf(all, whose);
   return { repository: store.where, systems, ...(await listSystems(systems)) };
 }
 
@@ -86,7 +87,7 @@ export async function listSystems(
   const backups: Listed[] = [];
   const ends = new Map<string, Lsn | null>();
   const damaged: StoredList['damaged'] = [];
-  for (const system of systems) {
+  for (const system of systems.map((one) => one.snapshot())) {
     const pins = await readPins(system);
     for (const label of await system.labels()) {
       const note = (error: unknown): null => {

@@ -5,7 +5,7 @@ import { historyFileName, isAncestor, type TimelineHistory } from '../../wal/his
 import { decodePageHeader, firstRecordOffset, WAL_PAGE } from '../../wal/page.ts';
 import { endTimeAt, isTransactionEnd } from '../../wal/record.ts';
 import { RecordWalker, type WalkedRecord } from '../../wal/walker.ts';
-import type { Chain } from '../chain.ts';
+import { type Chain, type Segment, segmentsOf } from '../chain.ts';
 import { generationIn } from '../incremental/lineage.ts';
 import { damaged, ifDamaged } from '../info.ts';
 import type { SystemFolder } from '../repository.ts';
@@ -29,9 +29,9 @@ export async function withExactEnd(
   seen: Map<string, Lsn | null> = new Map(),
 ): Promise<Chain> {
   const ends: Lsn[] = [parseLsn(info.stopLsn)];
-  const endsInPartial = chain.segments.some(({ start, partial }) => partial && start === chain.end);
+  const endsInPartial = chain.runs.some(({ from, partial }) => partial && from === chain.end);
   const limit = chain.end + BigInt(endsInPartial ? info.segmentSize : 0);
-  const last = chain.segments.filter(({ start }) => start < limit).slice(-MOST_SEGMENTS);
+  const last = segmentsOf(chain, { before: limit, last: MOST_SEGMENTS });
   for (const segment of last.toReversed()) {
     // A replica's backup ends within a segment, of which the archive may have more.
     for (const archived of new Set([true, segment.archived])) {
@@ -64,7 +64,7 @@ export async function endOfLastTransaction(
 ): Promise<Lsn> {
   let found = parseLsn(info.stopLsn);
   let next: Buffer = Buffer.alloc(0);
-  for (const segment of chain.segments.filter(({ start }) => start < before).toReversed()) {
+  for (const segment of segmentsOf(chain, { before }).toReversed()) {
     const bytes = await readAsReplayed(system, info, segment);
     if (bytes === null) throw damaged(`${system.path('wal', segment.name)} is missing`);
     // The last record may continue in the next segment.
@@ -89,7 +89,7 @@ export async function lastTransactionTime(
   seen: Map<string, number | null>,
 ): Promise<number | null> {
   // A restore also replays the incomplete segment with which a gap begins.
-  const last = chain.segments.filter(({ start }) => start <= chain.end).slice(-MOST_SILENT);
+  const last = segmentsOf(chain, { before: chain.end + 1n, last: MOST_SILENT });
   const key = `${last[0]?.name} ${last.at(-1)?.name}`;
   if (seen.has(key)) return seen.get(key) ?? null;
   let found: number | null = null;
@@ -122,7 +122,7 @@ export function timeOfEnd(record: WalkedRecord): number {
 export async function readSegment(
   system: SystemFolder,
   info: BackupInfo,
-  { name, archived }: Chain['segments'][number],
+  { name, archived }: Segment,
 ): Promise<Buffer | null> {
   if (!archived)
     return generationIn(system.store, system.key('backups', info.label), info).get(

@@ -27,7 +27,8 @@ export interface Line {
   infos: BackupInfo[];
 }
 
-export async function lineOf(system: SystemFolder): Promise<Line> {
+export async function lineOf(folder: SystemFolder): Promise<Line> {
+  const system = folder.snapshot();
   await refuseBeforeFirstBackup(system);
   const { infos, unreadable } = await readDescriptions(system);
   if (infos.length === 0)
@@ -50,7 +51,7 @@ export async function lineOf(system: SystemFolder): Promise<Line> {
   const newest = await backupAmong(infos, histories, target, (info) => chainOf(system, info));
   const { history } = await chainOf(system, newest);
   const own = infos.filter((info) => isAncestor(history, { ...info, lsn: endOf(info) }));
-  return { system, history, infos: own.sort((a, b) => compareLsn(endOf(a), endOf(b))) };
+  return { system: folder, history, infos: own.sort((a, b) => compareLsn(endOf(a), endOf(b))) };
 }
 
 export const legOf = async ({ system }: Line, info: BackupInfo): Promise<Leg> => ({

@@ -8,7 +8,7 @@ import { timelineSpans } from '../../wal/history.ts';
 import { PAGE_MAGIC, WAL_PAGE } from '../../wal/page.ts';
 import { RecordWalker } from '../../wal/walker.ts';
 import { readAsReplayed, readSegment } from '../archive/end.ts';
-import type { Chain } from '../chain.ts';
+import { type Chain, type Segment, segmentsOf } from '../chain.ts';
 import { decompress, isCompressed } from '../pack/zstd.ts';
 import type { SystemFolder } from '../repository.ts';
 import type { Search } from '../restore/locate.ts';
@@ -64,7 +64,7 @@ export async function readLeg(
     timelines: new Set(timelineSpans(chain.history).map(({ timeline }) => timeline)),
     onWhole: (view, at) => follower.take(view, at),
   });
-  const segments = chain.segments.filter(({ start }) => start < chain.end);
+  const segments = segmentsOf(chain, { before: chain.end });
   const total = segments.filter(({ start }) => start <= until).length;
   // One segment is fetched while the other is read. New memory for each would cost page faults.
   const rooms = [0, 1].map(() => Buffer.allocUnsafeSlow(info.segmentSize));
@@ -122,7 +122,7 @@ interface Fetched {
 async function fetchSegment(
   system: SystemFolder,
   info: BackupInfo,
-  segment: Chain['segments'][number],
+  segment: Segment,
   isLast: boolean,
   room: Buffer,
 ): Promise<Fetched> {

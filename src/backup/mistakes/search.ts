@@ -79,9 +79,10 @@ export async function listMistakes(
     warnings.push(text);
     search.onWarning?.(text);
   };
-  const line = await lineOf(system);
+  const live = await lineOf(system);
+  if (flushed !== undefined) await awaitArchived(live, flushed, search);
+  const line = { ...live, system: system.snapshot() };
   const { infos } = line;
-  if (flushed !== undefined) await awaitArchived(line, flushed, search);
   const complete = await readComplete(system).catch(() => null);
   const isStale = complete === null || Date.now() - complete.at > CONFIRMED_MS;
 
@@ -137,7 +138,7 @@ export async function findMistakes(
 ): Promise<Mistake[]> {
   const points = typed.map(parseId).sort((a, b) => compareLsn(a.lsn, b.lsn));
   const ids = [...new Set(points.map(formatId))];
-  const line = await lineOf(system);
+  const line = await lineOf(system.snapshot());
   const positions = new Set(points.map(({ lsn }) => lsn));
   const { mistakes } = await collect(
     line,

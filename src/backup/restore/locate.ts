@@ -7,7 +7,7 @@ import { isAncestor } from '../../wal/history.ts';
 import { PointFinder } from '../../wal/restore-points.ts';
 import { awaitComplete } from '../archive/complete.ts';
 import { endsTransaction, readAsReplayed, timeOfEnd, walk } from '../archive/end.ts';
-import type { Chain } from '../chain.ts';
+import { type Chain, type Segment, segmentsOf } from '../chain.ts';
 import { pointsRecordedSince, refuseAmbiguousTarget } from '../compat.ts';
 import { readDescriptions, readTimelines } from '../holdings.ts';
 import { generationIn } from '../incremental/lineage.ts';
@@ -41,7 +41,7 @@ interface Place {
 interface Stretch {
   info: BackupInfo;
   chain: Chain;
-  segments: Chain['segments'];
+  segments: Segment[];
   has: (lsn: Lsn) => boolean;
 }
 
@@ -80,10 +80,11 @@ export function isOnlyName(text: string): boolean {
  * @throws `unsafe` if two histories could be meant
  */
 export async function targetIn(
-  system: SystemFolder,
+  folder: SystemFolder,
   wanted: string,
   target: Target,
 ): Promise<Target> {
+  const system = folder.snapshot();
   const { infos } = await readDescriptions(system);
   await refuseAmbiguousTarget(system, infos, wanted, target);
   if (target.kind !== 'time' || target.timeline !== undefined) return target;
@@ -111,10 +112,11 @@ async function hasPoint(
 
 /** The stretches of the history that the target means, from new to old. */
 async function stretchesOf(
-  system: SystemFolder,
+  folder: SystemFolder,
   wanted: string,
   target: Target,
 ): Promise<Stretch[]> {
+  const system = folder.snapshot();
   const { infos } = await readDescriptions(system);
   const chain = (info: BackupInfo): Promise<Chain> => chainOf(system, info, momentOf(target));
   const { histories } = await readTimelines(system, infos);
@@ -131,9 +133,7 @@ async function stretchesOf(
   for (const info of [newest, ...(wanted === 'latest' ? earlier : [])]) {
     const to: Lsn | null = until;
     const [from, own] = [end(info), await chain(info)];
-    const segments = own.segments.filter(
-      ({ start }) => start + BigInt(info.segmentSize) > from && (to === null || start <= to),
-    );
+    const segments = segmentsOf(own, { from, before: to === null ? undefined : to + 1n });
     const has = (lsn: Lsn): boolean => lsn > from && (to === null || lsn <= to);
     stretches.push({ info, chain: own, segments, has });
     until = from;

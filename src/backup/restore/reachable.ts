@@ -6,6 +6,7 @@ import { basename } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';
 import { awaitComplete, readComplete } from '../archive/complete.ts';
 import { lastTransactionTime, withExactEnd } from '../archive/end.ts';
+import { segmentsOf } from '../chain.ts';
 import type { SystemFolder } from '../repository.ts';
 import { chainOf, type Verdict } from '../verify.ts';
 import { certainEnd, describeTarget, momentOf, type Target } from './target.ts';
@@ -22,7 +23,7 @@ export async function checkReachable(
 ): Promise<void> {
   if (target.kind !== 'time' || chain === null) return;
   const damaged = new Set(problems.map(({ path }) => basename(path)));
-  const first = chain.segments.find(
+  const first = segmentsOf(chain).find(
     ({ name }) => damaged.has(name) && !chain.missing.includes(name),
   );
   const sound = first && first.start <= chain.end ? { ...chain, end: first.start - 1n } : chain;

@@ -23,7 +23,7 @@ import { errnoOf, ifMissing, PgorbitError } from '../../system/errors.ts';
 import { formatLsn, type Lsn, parseLsn } from '../../system/lsn.ts';
 import { awaitComplete, readComplete } from '../archive/complete.ts';
 import { PRIVATE_HBA } from '../../engine/isolation.ts';
-import type { Chain } from '../chain.ts';
+import { type Chain, segmentsOf } from '../chain.ts';
 import { FolderStore } from '../folder-store.ts';
 import { SystemFolder } from '../repository.ts';
 import { WalExchange } from './exchange.ts';
@@ -123,7 +123,13 @@ export async function beginTimeline(
     exchangeDir,
     system: new SystemFolder(new FolderStore(exchangeDir), 'empty'),
     target: { kind: 'latest' },
-    chain: { history: parseHistory(own.timeline, own.text), segments: [], missing: [], end: 0n },
+    chain: {
+      history: parseHistory(own.timeline, own.text),
+      segmentSize: 0,
+      runs: [],
+      missing: [],
+      end: 0n,
+    },
     // The archive may still lack some of this WAL.
     settings: { ...options.settings, wal_keep_size: '1TB' },
     onProgress: () => {},
@@ -148,14 +154,13 @@ export async function recover(options: RecoverOptions): Promise<Recovered> {
         options.chain.history.timeline,
         options.timeline,
       );
-    const total = options.chain.segments.filter((segment) => segment.archived).length;
+    const archived = segmentsOf(options.chain).filter((segment) => segment.archived);
+    const total = archived.length;
     options.onProgress(0, total);
     exchange = await WalExchange.open({
       dir: options.exchangeDir,
       system: options.system,
-      expected: options.chain.segments.flatMap(({ name, archived, partial }) =>
-        archived && !partial ? name : [],
-      ),
+      expected: archived.flatMap(({ name, partial }) => (partial ? [] : name)),
       owner: user,
       onDamage: options.onDamage,
       onSegment: (count) => options.onProgress(Math.min(count, total), total),

@@ -7,6 +7,7 @@ import { PAGE_MAGIC, WAL_PAGE } from '../../wal/page.ts';
 import { endTimeAt, isTransactionEnd, RM_XLOG_ID } from '../../wal/record.ts';
 import { RecordWalker } from '../../wal/walker.ts';
 import { readAsReplayed, readSegment } from '../archive/end.ts';
+import { segmentsOf } from '../chain.ts';
 import { BLOCK_BYTES } from '../incremental/header.ts';
 import { restoredSizes } from '../incremental/sizes.ts';
 import { checkLineage } from '../incremental/lineage.ts';
@@ -75,7 +76,7 @@ const GROWTH_PER_WAL = 2;
 /** Generous figures, for which nothing has to be read. Pure. */
 export function boundReplay({ info, lineage, chain }: Verdict, target: Target): ReplaySpace {
   const until = untilOf(info, target) ?? chain!.end;
-  const walBytes = chain!.segments.filter(({ start }) => start < until).length * info.segmentSize;
+  const walBytes = segmentsOf(chain!, { before: until }).length * info.segmentSize;
   const dataBytes = sum(lineage.map((one) => one.info.bytes));
   // A single record can copy a database.
   const growthBytes = GROWTH_PER_WAL * walBytes + dataBytes;
@@ -106,7 +107,7 @@ export async function measureReplay(
   { omission, signal, onProgress }: Measuring,
 ): Promise<ReplaySpace> {
   const { segmentSize } = info;
-  const { history, segments } = chain!;
+  const [{ history }, segments] = [chain!, segmentsOf(chain!)];
   const sizes = await restoredSizes(system, await checkLineage(lineage), signal);
   const growth = new Growth(sizes);
   const omitted = new Set(omission?.databases);

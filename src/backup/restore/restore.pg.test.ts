@@ -13,6 +13,7 @@ import { TestArchiving } from '../testing/archiving.ts';
 import { restoreTo, COUNT } from '../testing/restored.ts';
 import { query, sourceOf, startCopy, takeOptions, flip, scratch } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
+import { segmentsOf } from '../chain.ts';
 import { cleanUpIn, errorOf, errorWith, smallDisk } from '../../system/testing/fixtures.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 
@@ -154,7 +155,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
 
   it('names a damaged or missing segment, and can still restore to an earlier target', async () => {
     const verdict = await verifyStored(system, info.label);
-    const later = verdict.chain!.segments.filter(
+    const later = segmentsOf(verdict.chain!).filter(
       ({ name, archived, partial }) =>
         archived && !partial && !info.wal.some((own) => own.name === name),
     );
@@ -184,7 +185,7 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
 
   it('restores to a position in the incomplete segment before a gap', async () => {
     const { target, rows } = moments[1]!;
-    const { segments } = (await verifyStored(system, info.label)).chain!;
+    const segments = segmentsOf((await verifyStored(system, info.label)).chain!);
     const { name, start } = segments.findLast((one) => one.start < parseLsn(target))!;
     const file = system.path('wal', name);
     const whole = readFileSync(file);

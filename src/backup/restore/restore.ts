@@ -1,4 +1,5 @@
 /** Restores a backup to a target: creates a data directory on which a server can be started. */
+import { segmentsOf } from '../chain.ts';
 import { noteGap } from '../gaps.ts';
 import { basename, join } from 'node:path';
 import { chmod, mkdir, rm } from '../../system/paths/fs.ts';
@@ -119,7 +120,7 @@ async function refuseFuture(system: SystemFolder, target: Target): Promise<void>
 function damagedBefore({ problems, chain }: Verdict, target: Target): StoredProblem[] {
   if (target.kind === 'latest') return problems;
   const position = positionOf(target) ?? 0n;
-  const starts = new Map(chain?.segments.map(({ name, start }) => [name, start]));
+  const starts = new Map(chain && segmentsOf(chain).map(({ name, start }) => [name, start]));
   // The chain's end already says how much of an incomplete segment can be replayed.
   for (const name of chain?.missing ?? []) starts.delete(name);
   return problems.filter(({ path }) => {

@@ -12,7 +12,8 @@ const infos = [
 ];
 const chain = (missing: string[] = []): Chain => ({
   history: { timeline: 1, parents: [] },
-  segments: [],
+  segmentSize: 1 << 24,
+  runs: [],
   missing,
   end: 0x6000000n,
 });

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import type { BackupInfo, Complete } from '../../contract/backups.ts';
 import { formatLsn, segmentName } from '../../system/lsn.ts';
 import { formatHistory, type TimelineHistory } from '../../wal/history.ts';
+import { ArchiveIndex } from '../archive-index.ts';
 import { walChain } from '../chain.ts';
 import { described } from '../testing/described.ts';
 import { withAbandonment } from './abandoned.ts';
@@ -37,6 +38,7 @@ interface Repository {
 /** Each stretch as `from-to`, and its obstacle or backup. It is 9000 now. */
 async function windowOf(repository: Repository): Promise<string[]> {
   const { infos, archived, histories = [], horizon = new Map(), commits = {} } = repository;
+  const archive = new ArchiveIndex(archived, horizon);
   const texts = new Map(histories.map((one) => [one.timeline, formatHistory(one)]));
   const all = await stretchesOf({
     infos,
@@ -46,7 +48,7 @@ async function windowOf(repository: Repository): Promise<string[]> {
     isWhole: ({ label }) => label !== repository.broken,
     chainOf: async (info, moment) => {
       const own = segments(info.timeline, Math.floor(parseInt(info.stopLsn.slice(2), 16) / MB));
-      return walChain({ backup: info, own, archived, histories: texts, horizon, moment });
+      return walChain({ backup: info, own, archive, histories: texts, moment });
     },
     lastTransaction: async ({ label }) => (label in commits ? T + commits[label]! : null),
   });

@@ -13,6 +13,7 @@ import { restoreTo, COUNT } from '../testing/restored.ts';
 import { TestS3 } from '../testing/s3-server.ts';
 import { sourceOf, takeOptions, flip } from '../testing/server.ts';
 import { verifyStored } from '../verify.ts';
+import { segmentsOf } from '../chain.ts';
 import { cleanUpIn, errorOf, errorWith } from '../../system/testing/fixtures.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 
@@ -70,7 +71,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     const verdict = await verifyStored(system, info.label);
     expect(verdict.problems).toEqual([]);
     expect(
-      verdict.chain!.segments.filter(({ archived, partial }) => archived && !partial).length,
+      segmentsOf(verdict.chain!).filter(({ archived, partial }) => archived && !partial).length,
     ).toBeGreaterThan(3);
     // The segments must equal those of the server.
     const names = (await system.archived()).filter(
@@ -103,7 +104,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
 
   it('verification names a damaged or missing object', async () => {
     const base = `here/${system.key('backups', info.label, 'data')}`;
-    const segment = (await verifyStored(system, info.label)).chain!.segments.find(
+    const segment = segmentsOf((await verifyStored(system, info.label)).chain!).find(
       ({ archived, partial, name }) =>
         archived && !partial && !info.wal.some((own) => own.name === name),
     )!.name;

@@ -62,7 +62,7 @@ export async function inFirstRepository<T>(
   const { read, failed } = await readEach(control, place.among, options, async (store) => {
     const selected = { store, whose };
     const system = search.systemIn?.(selected) ?? (await chooseInSuccession(store, whose));
-    return { ...(await readExtent(system)), selected };
+    return { ...(await readExtent(system.snapshot())), selected };
   });
   progress.done();
   if (read.length === 0) throw noneReaches(failed);

@@ -160,7 +160,8 @@ export async function chooseIn(
       },
     );
   const wanted = named ?? backup;
-  let target = await targetIn(system, wanted, typed);
+  let snapshot = system.snapshot();
+  let target = await targetIn(snapshot, wanted, typed);
   if (target.kind === 'name' || target.kind === 'xid') {
     if (wanted === 'latest') await refuseBeforeFirstBackup(system);
     progress.step(`look for ${describeTarget(target)}`);
@@ -169,9 +170,11 @@ export async function chooseIn(
       onProgress: (detail) => progress.detail(detail),
     });
     progress.done();
+    // The search may have waited for more WAL.
+    snapshot = system.snapshot();
   }
   if (target.kind !== 'latest') progress.note(explainTarget(target, Date.now()));
-  const info = await backupFor(system, wanted, target);
+  const info = await backupFor(snapshot, wanted, target);
   return { info, target: target.kind === 'end' ? { ...target, backup: info.label } : target };
 }
 
@@ -189,10 +192,11 @@ function explainTarget(target: Target, now: number): string {
  * that leads to the target. Throws `no-such-backup`, `backup-damaged`, `target-unreachable`.
  */
 export async function backupFor(
-  system: SystemFolder,
+  folder: SystemFolder,
   wanted: string,
   target: Target,
 ): Promise<BackupInfo> {
+  const system = folder.snapshot();
   await refuseOtherSystem(system, target);
   if (wanted !== 'latest') return system.info(wanted);
   await refuseBeforeFirstBackup(system);

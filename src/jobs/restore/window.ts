@@ -1,6 +1,7 @@
 /** Reads what a repository can restore of one group: its backups, and the times that they reach. */
 import { readComplete } from '../../backup/archive/complete.ts';
 import { lastTransactionTime, withExactEnd } from '../../backup/archive/end.ts';
+import { sampleSegments } from '../../backup/chain.ts';
 import { isWhole, readDatanodes, readTimelines } from '../../backup/holdings.ts';
 import { ifDamaged } from '../../backup/info.ts';
 import { SystemFolder, systemsOf } from '../../backup/repository.ts';
@@ -20,25 +21,14 @@ import { failureOf, lastTest } from './test-restore.ts';
 /** For about this many segments in all, the store is asked when they were archived. */
 const SAMPLES = 200;
 
-/** Lists the archive only once, so that all chains end at the same segment. */
-class Snapshot extends SystemFolder {
-  #archived: Promise<string[]> | undefined;
-
-  override archived(): Promise<string[]> {
-    return (this.#archived ??= super.archived());
-  }
-}
-
 export async function readWindow(
   store: Store,
   whose: { cluster: string; group: string; systemIdentifier: string; isSharded: boolean },
 ): Promise<RecoveryWindow> {
   const { cluster, group, isSharded } = whose;
   const readAt = Date.now();
-  const system = new Snapshot(
-    store,
-    SystemFolder.of(store, cluster, group, whose.systemIdentifier).name,
-  );
+  // All chains then end at the same segment.
+  const system = SystemFolder.of(store, cluster, group, whose.systemIdentifier).snapshot();
   // The WAL that it promises is then certainly in the listing.
   const complete = await readComplete(system).catch(
     ifCode(null, 'backup-damaged', 'state-corrupt'),
@@ -46,7 +36,7 @@ export async function readWindow(
   const { backups, damaged } = await listSystems([system]);
   const infos = backups.map(({ info }) => info);
   const datanodes = isSharded ? await readDatanodes(system, infos) : [];
-  const parts = await listSystems(datanodes.map((one) => new Snapshot(store, one.system.name)));
+  const parts = await listSystems(datanodes.map((one) => one.system));
   const listed = backups.filter(({ info }) => !isSharded || isWhole(info));
   const restorable = listed.map((one) => describe(store, one, isSharded ? parts.backups : null));
   const ends = new Map<string, Lsn | null>();
@@ -135,11 +125,9 @@ async function walOf(
     (least, one) => (one !== undefined && one < least ? one : least),
     chain.end,
   );
-  const whole = chain.segments.filter((one) => one.archived && !one.partial && one.start < end);
   const upTo = (lsn: Lsn): number => Math.max(0, Number((lsn < end ? lsn : end) - start));
   const points = [{ at: Date.parse(info.stoppedAt), bytes: upTo(parseLsn(info.stopLsn)) }];
-  for (let i = 0; i < whole.length; i += Math.ceil(whole.length / samples)) {
-    const { name, start: first } = whole[i]!;
+  for (const { name, start: first } of sampleSegments(chain, end, samples)) {
     const at = Math.round((await system.store.stat(system.key('wal', name)))?.modifiedMs ?? 0);
     // The files of a repository that was copied have later times.
     if (at > Math.max(from, points.at(-1)!.at) && at < to)
