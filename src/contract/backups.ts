@@ -250,6 +250,8 @@ export const ARCHIVER_FILE = format({
     /** Whether to create the repository if there is none. */
     make: boolean,
     flushMs: number,
+    /** Whether a segment may be stored before an earlier one. Any successor must fill such holes. */
+    overtakes: optional(boolean),
     packing: optional(packing),
     /**
      * `slot` is the replication slot on the member, which the members' agents create and drop. Null

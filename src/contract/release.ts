@@ -52,6 +52,8 @@ const FEATURES = {
   'router-limits': '0.5.0',
   'router-certificate': '0.5.0',
   'several-repositories': '0.5.0',
+  /** Archivers fill the holes that uploads in progress have left, and readers know them. */
+  'overtaking-uploads': '0.6.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

@@ -235,13 +235,19 @@ export class WalStream {
     if (!taken) this.#status = new StatusMessage();
   }
 
-  #tick(): void {
-    const { silenceMs, statusMs } = this.#options;
-    if (this.#paused) {
+  /** Reads from the server again if the sink is no longer full. Otherwise the next status does. */
+  proceed(): void {
+    if (!this.#paused) return;
+    this.guard(() => {
       this.heardAt = performance.now();
       this.#paused = this.#sink.isFull?.() === true;
       if (!this.#paused) this.#client.resume();
-    }
+    });
+  }
+
+  #tick(): void {
+    const { silenceMs, statusMs } = this.#options;
+    this.proceed();
     const silent = performance.now() - this.heardAt;
     if (silent > silenceMs)
       throw new PgorbitError(
@@ -257,6 +263,8 @@ export class WalStream {
     if (type === 'c') {
       this.#sink.end();
       this.#client.endStream();
+      // The rest of the answer follows, for which a full sink must not be waited for.
+      this.#client.resume();
       this.#client.write(copyDone());
       return this.#finish();
     }

@@ -34,6 +34,7 @@ import {
 import type { ClusterView } from '../documents.ts';
 import { HostBranches, type BranchNeeds } from './branches.ts';
 import type { ArchiverFile } from '../../contract/backups.ts';
+import { lacking } from '../../contract/release.ts';
 import { addressBook } from '../../system/addresses.ts';
 import type { Needs } from '../needs.ts';
 import type { HostOptions } from './options.ts';
@@ -214,6 +215,10 @@ export const servicesOf = (
         stopped: () =>
           view.cluster?.document.stopped !== false ||
           isSwitching(view.groups.get(parseArchiverId(name).group)?.record ?? {}),
+        mayOvertake: () => {
+          const agents = status()?.agents;
+          return agents !== undefined && lacking(agents, 'overtaking-uploads').length === 0;
+        },
         tell,
         log: log.child({ archiver: name }),
       }),

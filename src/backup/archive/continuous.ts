@@ -30,6 +30,8 @@ export interface ArchiveOrders {
    */
   sources: (ArchiveSource & { slot: string | null })[];
   flushMs: number;
+  /** Whether a segment may be stored before an earlier one (pending.ts). */
+  overtakes?: boolean | undefined;
 }
 
 export interface ContinuousOptions {
@@ -212,6 +214,7 @@ class Continuous {
     return archive.newWriter(segmentSize, () => orders().sources, {
       partialMs: orders().flushMs,
       zstd: this.#options.zstd,
+      mayOvertake: () => orders().overtakes === true,
     });
   }
 

@@ -20,7 +20,13 @@ import { inheritReserve } from '../../system/reserve.ts';
 /** How often the configuration is read and the status is written. */
 const TICK_MS = 500;
 
-const ordersIn = ({ sources, flushMs, account, remoteTls }: ArchiverFile): ArchiveOrders => ({
+const ordersIn = ({
+  sources,
+  flushMs,
+  overtakes,
+  account,
+  remoteTls,
+}: ArchiverFile): ArchiveOrders => ({
   sources: sources.map(({ member, address, port, slot }) => ({
     member,
     host: address,
@@ -30,6 +36,7 @@ const ordersIn = ({ sources, flushMs, account, remoteTls }: ArchiverFile): Archi
     remoteTls,
   })),
   flushMs,
+  overtakes,
 });
 
 /**

@@ -8,8 +8,9 @@ import { writePoint } from '../points.ts';
 import { requireZstd } from '../pack/zstd.ts';
 import { SystemFolder } from '../repository.ts';
 import { watchComplete } from './complete.ts';
+import { readPending, settledNames } from './pending.ts';
 import type { ArchiveSource } from './session.ts';
-import { StoredArchive } from './stored.ts';
+import { StoredArchive, type StoredArchiveOptions } from './stored.ts';
 import { type ArchiveWriter, FolderArchive, newestNames } from './writer.ts';
 import type { Held, Store } from '../store.ts';
 import type { Lifecycle } from '../../system/lifecycle.ts';
@@ -69,23 +70,32 @@ export class OpenArchive<Lock extends Held> {
   /**
    * To be called after lock().
    * @param servers the members, one of which is the primary
-   * @param partialMs how often an incomplete segment is stored, unless it is a plain file
-   * @param zstd the level of compression, or null
+   * @param options have no effect on plain files in a folder
    */
   async newWriter(
     segmentSize: number,
     servers: () => readonly ArchiveSource[],
-    { partialMs, zstd = null }: { partialMs?: number; zstd?: number | null | undefined } = {},
+    options: Pick<StoredArchiveOptions, 'partialMs' | 'zstd' | 'mayOvertake'> = {},
   ): Promise<ArchiveWriter> {
     const system = this.system!;
     const { store } = system;
+    const { zstd = null } = options;
     const [wal, sums] = [store.local(system.key('wal')), store.local(system.key('sums'))];
-    const names = await newestNames(store.names(system.key('wal')));
+    const names = await newestNames(settledNames(store, system.name));
     if (wal === null || sums === null || zstd !== null || store.encryption !== undefined) {
       const { lost } = this.held!;
       if (zstd !== null) requireZstd();
-      partialMs ??= wal === null ? undefined : FOLDER_PARTIAL_MS;
-      this.#writer = new StoredArchive({ system, segmentSize, names, lost, partialMs, zstd });
+      const partialMs = options.partialMs ?? (wal === null ? undefined : FOLDER_PARTIAL_MS);
+      const pending = await readPending(store, system.name);
+      this.#writer = new StoredArchive({
+        ...options,
+        system,
+        segmentSize,
+        names,
+        pending,
+        lost,
+        partialMs,
+      });
     } else {
       for (const folder of [wal, sums]) await mkdir(folder, { recursive: true, mode: 0o711 });
       this.#writer = new FolderArchive(wal, sums, segmentSize, names);

@@ -8,10 +8,14 @@ import { archivedBy, archiverOf, startedIn } from '../testing/archiver.ts';
 import { TestS3 } from '../testing/s3-server.ts';
 import { checkSegment } from '../verify.ts';
 import { sleep } from '../../system/lifecycle.ts';
+import { parseSegmentName, segmentName } from '../../system/lsn.ts';
 import { logFile, readStatus } from './files.ts';
+import { readPending } from './pending.ts';
 import { adoptArchiver } from './process.ts';
 import { cleanUpIn } from '../../system/testing/fixtures.ts';
 import type { ArchiverFile } from '../../contract/backups.ts';
+
+const MB = 1 << 20;
 
 describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version) => {
   const cleanup = cleanUpIn(afterAll);
@@ -24,7 +28,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version)
     s3 = await TestS3.start(cleanup);
     server = await TestPostgres.small(version, cleanup);
     const { bucket, prefix } = s3.settings();
-    config = await archiverOf(server, `s3://${bucket}/${prefix}`);
+    config = { ...(await archiverOf(server, `s3://${bucket}/${prefix}`)), overtakes: true };
   });
 
   async function started(): Promise<string> {
@@ -51,7 +55,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version)
     await server.writeWal(3.5);
     await archivedBy(second, server);
     const [system] = await SystemFolder.all(await openRepository(s3.store()));
-    const names = (await system!.archived()).sort();
+    const names = await system!.archived();
     const whole = names.filter((name) => name.length === 24);
     expect(whole.length).toBeGreaterThan(5);
     expect(names.at(-1)).toMatch(/\.partial$/);
@@ -66,6 +70,34 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version)
         ),
       ).toBe(true);
     }
+  });
+
+  it('is killed while later segments have overtaken one, and its successor fills the hole', async () => {
+    const [system] = await SystemFolder.all(await openRepository(s3.store()));
+    const { segment } = await archivedBy(running, server);
+    const after = (count: number): string =>
+      segmentName(1, parseSegmentName(segment!, MB)!.start + BigInt(count * MB), MB);
+    const isStored = (name: string): boolean =>
+      s3.keys().some((key) => key.endsWith(`wal/${name}`));
+    s3.fault = ({ method, key }) =>
+      method === 'PUT' && key.endsWith(`wal/${after(2)}`) ? { kind: 'silence' } : null;
+    await server.writeWal(6.5);
+    while (!isStored(after(3)) || !isStored(after(4))) await sleep(20);
+    const killed = adoptArchiver(running)!;
+    process.kill(killed.id.pid, 'SIGKILL');
+    await killed.exited;
+    expect((await readStatus(running))!.segment! <= after(2)).toBe(true);
+    const kept = 'select pg_walfile_name(restart_lsn) from pg_replication_slots';
+    expect((await server.value(kept)) <= after(2)).toBe(true);
+    expect(await system!.archived()).not.toContain(after(3));
+
+    s3.fault = () => null;
+    config = { ...config, epoch: 3 };
+    running = await started();
+    expect(await archivedBy(running, server)).toMatchObject({ error: null, gap: null });
+    for (const count of [1, 2, 3, 4, 5])
+      expect(await checkSegment(system!, after(count))).toBe(null);
+    expect(await readPending(system!.store, system!.name)).toEqual([]);
   });
 
   it.each([

@@ -272,6 +272,7 @@ async function streamTimeline(
         statusMs: options.flushMs ?? FLUSH_MS,
       },
     );
+    writer.onRoom = () => stream.proceed();
     await stream.run();
   } catch (error) {
     throw isMissingFile(error) ? gap(writer, options.source.member, error) : error;

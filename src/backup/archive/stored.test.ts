@@ -1,10 +1,15 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { SystemFolder } from '../repository.ts';
+import { formatLsn, segmentName } from '../../system/lsn.ts';
+import { onGap } from '../gaps.ts';
+import { described } from '../testing/described.ts';
+import { chainOf } from '../verify.ts';
 import { sumOf } from '../sums.ts';
 import { TestS3 } from '../testing/s3-server.ts';
 import { filledUp } from '../restore/exchange.ts';
-import { StoredArchive } from './stored.ts';
+import { MOST_UPLOADS, PENDING, readPending } from './pending.ts';
+import { StoredArchive, type StoredArchiveOptions } from './stored.ts';
 import { cleanUpIn, errorWith } from '../../system/testing/fixtures.ts';
 
 const SIZE = 1 << 20;
@@ -115,7 +120,7 @@ describe('StoredArchive', () => {
     expect(archive.flushed).toBe(BigInt(SIZE));
   });
 
-  it('uploads no later segment after an upload has failed', async () => {
+  it('uploads no later segment if the first upload has failed', async () => {
     s3.fault = ({ method, key }) =>
       method === 'PUT' && key.endsWith(`wal/${FIRST}`)
         ? { kind: 'status', status: 403, code: 'AccessDenied' }
@@ -136,7 +141,7 @@ describe('StoredArchive', () => {
   });
 
   it('applies back-pressure until waiting segments are uploaded', async () => {
-    for (let at = 0; at < 64; at++) {
+    for (let at = 0; at < 128; at++) {
       expect(archive.full).toBe(false);
       archive.write(BigInt(SIZE * (at + 1)), Buffer.alloc(SIZE));
     }
@@ -159,6 +164,165 @@ describe('StoredArchive', () => {
 
   it('refuses WAL that is not contiguous', () => {
     expect(() => write(archive, 5, 10)).toThrow(expect.objectContaining({ code: 'wal-invalid' }));
+  });
+});
+
+describe('StoredArchive with a backlog', () => {
+  const start = (number: number): bigint => BigInt(number * SIZE);
+  const name = (number: number): string => segmentName(1, start(number), SIZE);
+  const range = (from: number, to: number): number[] =>
+    Array.from({ length: to - from + 1 }, (_, i) => from + i);
+  const inBucket = (folder: string): string[] =>
+    s3.keys().flatMap((key) => key.split(`/${folder}/`).slice(1));
+  const backup = described(0, { startLsn: '0/100028', stopLsn: '0/100100' });
+
+  /** Opens the archive as a new archiver does, and receives all segments up to `last`. */
+  async function resume(
+    last: number,
+    { first, ...more }: Partial<StoredArchiveOptions> & { first?: number } = {},
+  ): Promise<StoredArchive> {
+    const [names, pending] = [
+      await system.archived(),
+      await readPending(system.store, system.name),
+    ];
+    const lost = new AbortController().signal;
+    const opened = new StoredArchive({ system, segmentSize: SIZE, names, pending, lost, ...more });
+    cleanup.push(() => opened.stop());
+    opened.begin({ timeline: 1, lsn: first ? start(first) : (opened.end()?.lsn ?? start(1)) });
+    while (opened.written <= start(last))
+      opened.write(opened.written, Buffer.alloc(SIZE, Number(opened.written / start(1))));
+    return opened;
+  }
+
+  /** The uploads of these segments wait until the result is called, and fail if it gets an error. */
+  function holdUploads(...numbers: number[]): (error?: Error) => void {
+    const { store } = system;
+    const create = store.create.bind(store);
+    let release: (error?: Error) => void = () => {};
+    const released = new Promise<Error | undefined>((resolve) => (release = resolve));
+    store.create = async (key, value) => {
+      const error = numbers.some((one) => key.endsWith(`wal/${name(one)}`)) && (await released);
+      return error ? Promise.reject(error) : create(key, value);
+    };
+    cleanup.push(() => release());
+    return release;
+  }
+
+  async function arrivalOf(...numbers: number[]): Promise<void> {
+    while (numbers.some((one) => !inBucket('wal').includes(name(one)))) await delay(2);
+  }
+
+  /** What a reader finds: the end of the WAL, the missing segments, and how many gaps it reports. */
+  async function reading(): Promise<[string, string[], number]> {
+    let gaps = 0;
+    const stop = onGap(() => gaps++);
+    const { end, missing } = await chainOf(system, backup).finally(stop);
+    return [formatLsn(end), missing, gaps];
+  }
+
+  /** Leaves the segments 1, 2, 4 and 6. */
+  async function interrupt(): Promise<void> {
+    const release = holdUploads(3, 5);
+    const one = await resume(6);
+    await arrivalOf(2, 4, 6);
+    await flushedTo(one, 2 * SIZE);
+    release(new Error('refused'));
+    await expect(flushedTo(one, 3 * SIZE)).rejects.toThrow('refused');
+    await one.stop();
+    expect(one.flushed).toBe(start(3));
+    system = new SystemFolder(s3.store(), system.name);
+  }
+
+  it('stores later segments while one is on its way, and nobody counts them yet', async () => {
+    const release = holdUploads(2);
+    const one = await resume(20);
+    await arrivalOf(...range(3, 1 + MOST_UPLOADS));
+    expect(await reading()).toEqual(['0/200000', [], 0]);
+    expect(one.flushed).toBe(start(2));
+    expect(inBucket('sums')).toEqual(range(1, 1 + MOST_UPLOADS).map(name));
+    release();
+    await flushedTo(one, 20 * SIZE);
+    expect(await reading()).toEqual(['0/1500000', [], 0]);
+    expect(inBucket(PENDING)).toEqual([]);
+  });
+
+  it('fills the holes that an earlier archiver has left', async () => {
+    await interrupt();
+    expect(await reading()).toEqual(['0/300000', [], 0]);
+    const release = holdUploads(5);
+    const next = await resume(7);
+    await arrivalOf(3, 7);
+    expect(await reading()).toEqual(['0/500000', [], 0]);
+    release();
+    await flushedTo(next, 7 * SIZE);
+    expect([inBucket('wal'), inBucket(PENDING)]).toEqual([range(1, 7).map(name), []]);
+    for (const number of range(1, 7))
+      expect((await stored(name(number)))!.equals(Buffer.alloc(SIZE, number))).toBe(true);
+  });
+
+  it.each([
+    ['a complete segment', 8, 0],
+    ['a part of a segment', 7, 100],
+  ])('shows the gap when it has skipped the holes, and stored %s', async (_, last, more) => {
+    await interrupt();
+    const next = await resume(last, { first: 8 });
+    next.write(next.written, Buffer.alloc(more));
+    await flushedTo(next, last * SIZE + more);
+    expect(await reading()).toEqual(['0/300000', [3, 5, 7].map(name), 1]);
+  });
+
+  it('lets nothing overtake a segment whose mark could not be stored', async () => {
+    s3.fault = ({ method, key }) =>
+      method === 'PUT' && key.includes(`/${PENDING}/`)
+        ? { kind: 'status', status: 403, code: 'AccessDenied' }
+        : null;
+    const release = holdUploads(2);
+    const one = await resume(5);
+    await expect(flushedTo(one, 5 * SIZE)).rejects.toMatchObject({ code: 'permission' });
+    release(new Error('refused'));
+    await one.stop();
+    expect(inBucket('wal')).toEqual([name(1)]);
+  });
+
+  it('stores the segments in order while it may not overtake', async () => {
+    const release = holdUploads(2);
+    const one = await resume(5, { mayOvertake: () => false });
+    while (inBucket('sums').length < 5) await delay(2);
+    expect(await reading()).toEqual(['0/200000', [], 0]);
+    release(new Error('refused'));
+    await expect(flushedTo(one, 5 * SIZE)).rejects.toThrow('refused');
+    await one.stop();
+    expect([inBucket('wal'), inBucket(PENDING)]).toEqual([[name(1)], []]);
+  });
+
+  it('stores nothing of a timeline before all of the previous one', async () => {
+    const release = holdUploads(2);
+    const one = await resume(3);
+    one.begin({ timeline: 2, lsn: start(4) });
+    one.write(start(4), Buffer.alloc(2 * SIZE + 100));
+    await arrivalOf(3);
+    release(new Error('refused'));
+    await expect(flushedTo(one, 5 * SIZE)).rejects.toThrow('refused');
+    await one.stop();
+    expect(inBucket('wal')).toEqual([1, 3].map(name));
+  });
+
+  it.each([
+    ['whose segment is stored', [1, 2, 3], 2, [1, 2, 3]],
+    ['whose segment retention has removed', [3, 4], 2, [3, 4]],
+    ['that the archive has long passed', [1, ...range(3, 18)], 2, [1, ...range(3, 18)]],
+  ])('a mark %s hides nothing', async (_, numbers, marked, counted) => {
+    for (const one of numbers) await system.store.put(system.key('wal', name(one)), wal(0, 1));
+    await system.store.put(system.key(PENDING, name(marked)), wal(0, 1));
+    expect(await system.archived()).toEqual(counted.map(name));
+  });
+
+  it('a segment that arrives while the archive is listed is no gap', async () => {
+    for (const one of [1, 3]) await system.store.put(system.key('wal', name(one)), wal(0, 1));
+    system = system.snapshot();
+    await system.archived();
+    await system.store.put(system.key('wal', name(2)), wal(0, 1));
+    expect(await reading()).toEqual(['0/400000', [], 0]);
   });
 });
 

@@ -1,10 +1,9 @@
 /**
- * Writes archived WAL to an object store (S3), or compressed or encrypted to a folder. Segments are buffered in memory until they are
- * complete, and then uploaded in order. After an interruption, archiving resumes after the newest
- * stored segment, so uploading out of order could leave a gap. The incomplete segment is uploaded
- * from time to time as `.partial`. WAL counts as flushed only when the store has it; until then,
- * the replication slot retains it on the server. A complete segment is never replaced with
- * different content.
+ * Writes archived WAL to an object store (S3), or compressed or encrypted to a folder. Segments are
+ * buffered in memory until they are complete, and then uploaded, several at a time (pending.ts). The
+ * incomplete segment is uploaded from time to time as `.partial`. WAL counts as flushed only when
+ * the store has it and all WAL before it; until then, the replication slot retains it on the server.
+ * A complete segment is never replaced with different content.
  */
 import { PgorbitError } from '../../system/errors.ts';
 import { Bell, Lifecycle } from '../../system/lifecycle.ts';
@@ -14,11 +13,12 @@ import { ifDamaged } from '../info.ts';
 import { compress } from '../pack/zstd.ts';
 import type { SystemFolder } from '../repository.ts';
 import { sumOf } from '../sums.ts';
+import { MOST_UPLOADS, PENDING } from './pending.ts';
 import { type ArchiveWriter, PARTIAL, archiveEnd } from './writer.ts';
 import { requireNext } from '../../wal/receive.ts';
 
-/** No more WAL is received while this many bytes wait to be uploaded. */
-const MOST_WAITING = 64 * 1024 * 1024;
+/** No more WAL is received while this many bytes wait to be uploaded, or are on their way. */
+const MOST_WAITING = { folder: 64 * 1024 * 1024, bucket: 128 * 1024 * 1024 };
 /** The default of `partialMs`. The upload happens sooner if the server requests a reply. */
 const PARTIAL_MS = 10_000;
 const IDLE_MS = 500;
@@ -32,15 +32,33 @@ export interface StoredArchiveOptions {
   zstd?: number | null | undefined;
   /** Names of the files in the archive, or at least the newest of each timeline. */
   names: readonly string[];
+  /** The segments for which earlier archivers have left a mark. */
+  pending?: readonly string[];
+  /** Whether a segment may be stored before an earlier one. By default it may. */
+  mayOvertake?: (() => boolean) | undefined;
   /** Aborts when another process may be writing to the archive. */
   lost: AbortSignal;
   /** How often the incomplete segment is uploaded. */
   partialMs?: number | undefined;
 }
 
-type Task =
-  | { kind: 'history'; name: string; bytes: Buffer }
-  | { kind: 'segment'; name: string; bytes: Buffer; timeline: number; end: Lsn };
+interface Task {
+  name: string;
+  bytes: Buffer;
+  /** Where the segment ends; null for a history file. */
+  end: WalPoint | null;
+  /** Whether this is the first segment since begin(). */
+  isFirst: boolean;
+  /** Set when the upload begins. Resolves when the file is stored. */
+  storing?: Promise<void>;
+  isStored?: true;
+  /** Set if the segment has a mark, or is about to get one. */
+  marking?: Promise<void> | undefined;
+  isDone?: true;
+}
+
+/** Nothing is uploaded beside such a file, so that a hole is never at the start of a timeline. */
+const goesAlone = ({ end, isFirst }: Task): boolean => end === null || isFirst;
 
 export class StoredArchive implements ArchiveWriter {
   readonly dir: string;
@@ -49,7 +67,10 @@ export class StoredArchive implements ArchiveWriter {
   readonly #life: Lifecycle;
   readonly #bell = new Bell();
   readonly #tasks: Task[] = [];
+  readonly #inherited: Set<string>;
   #failure: unknown = null;
+  #isFirst = true;
+  onRoom: () => void = () => {};
   timeline = 0;
   #segment: Buffer | null = null;
   #start: Lsn = 0n;
@@ -69,6 +90,7 @@ export class StoredArchive implements ArchiveWriter {
     this.#options = options;
     this.dir = options.system.path('wal');
     this.segmentSize = options.segmentSize;
+    this.#inherited = new Set(options.pending);
     this.#life = new Lifecycle((error) => {
       this.#failure ??= error;
     });
@@ -76,10 +98,8 @@ export class StoredArchive implements ArchiveWriter {
   }
 
   get full(): boolean {
-    return (
-      this.#tasks.reduce((sum, { bytes }) => sum + bytes.length, 0) >=
-      Math.max(MOST_WAITING, this.segmentSize)
-    );
+    const most = MOST_WAITING[this.#options.system.store.atOnce === 1 ? 'folder' : 'bucket'];
+    return this.#tasks.reduce((sum, { bytes }) => sum + bytes.length, 0) >= most;
   }
 
   end(history: TimelineHistory | null = null): WalPoint | null {
@@ -95,6 +115,7 @@ export class StoredArchive implements ArchiveWriter {
     this.#start = this.written = this.flushed = segmentStart(at.lsn, this.segmentSize);
     this.#partAt = -Infinity;
     this.#earlier = null;
+    this.#isFirst = true;
   }
 
   write(lsn: Lsn, data: Uint8Array): void {
@@ -112,12 +133,12 @@ export class StoredArchive implements ArchiveWriter {
       at += count;
       if (offset + count === this.segmentSize) {
         this.#add({
-          kind: 'segment',
           name: segmentName(this.timeline, this.#start, this.segmentSize),
           bytes: this.#segment,
-          timeline: this.timeline,
-          end: this.written,
+          end: { timeline: this.timeline, lsn: this.written },
+          isFirst: this.#isFirst,
         });
+        this.#isFirst = false;
         this.#segment = null;
       }
     }
@@ -134,7 +155,8 @@ export class StoredArchive implements ArchiveWriter {
   }
 
   saveHistory(timeline: number, text: string): void {
-    this.#add({ kind: 'history', name: historyFileName(timeline), bytes: Buffer.from(text) });
+    const [name, bytes] = [historyFileName(timeline), Buffer.from(text)];
+    this.#add({ name, bytes, end: null, isFirst: false });
   }
 
   close(): void {
@@ -156,16 +178,60 @@ export class StoredArchive implements ArchiveWriter {
   }
 
   async #ship(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted) {
+    while (!signal.aborted && this.#failure === null) {
       this.#options.lost.throwIfAborted();
-      const [task] = this.#tasks;
-      if (task !== undefined) {
-        await this.#put(task);
-        this.#tasks.shift();
-        if (task.kind === 'segment' && task.timeline === this.timeline && task.end > this.flushed)
-          this.flushed = task.end;
-      } else if (this.#partIsDue()) await this.#putPart();
+      this.#startUploads();
+      if (this.#tasks.length === 0 && this.#partIsDue()) await this.#putPart();
       else await this.#bell.wait(IDLE_MS, signal);
+    }
+  }
+
+  #startUploads(): void {
+    const tasks = this.#tasks.slice(0, Math.min(MOST_UPLOADS, this.#options.system.store.atOnce));
+    for (const [i, task] of tasks.entries()) {
+      if (i > 0 && (goesAlone(task) || goesAlone(tasks[0]!))) return;
+      if (task.storing !== undefined) continue;
+      task.storing = this.#put(task, tasks.slice(0, i));
+      this.#life.run('archiving', () => this.#finish(task));
+    }
+  }
+
+  async #finish(task: Task): Promise<void> {
+    const { system } = this.#options;
+    await task.storing;
+    task.isStored = true;
+    if (this.#inherited.delete(task.name)) task.marking ??= Promise.resolve();
+    await settle([
+      task.end && system.store.delete(system.key('wal', `${task.name}${PARTIAL}`)),
+      task.marking?.then(() => system.store.delete(system.key(PENDING, task.name))),
+    ]);
+    task.isDone = true;
+    while (this.#tasks[0]?.isDone) {
+      const { end } = this.#tasks.shift()!;
+      if (end?.timeline === this.timeline && end.lsn > this.flushed) this.flushed = end.lsn;
+    }
+    this.#bell.ring();
+    if (!this.full) this.onRoom();
+  }
+
+  /** Resolves when a later segment may be stored. */
+  async #overtake(task: Task): Promise<void> {
+    const { system, mayOvertake } = this.#options;
+    if (task.isStored) return;
+    if (mayOvertake?.() === false) return task.storing;
+    await (task.marking ??= system.store.put(system.key(PENDING, task.name), Buffer.from('\n')));
+  }
+
+  /**
+   * Removes the marks before the segment `name` on its timeline. Such a segment is stored, or the
+   * archiver has skipped it. Its mark would then hide the gap, and all WAL that follows.
+   */
+  async #dropMarksBefore(name: string): Promise<void> {
+    const { system } = this.#options;
+    for (const mark of this.#inherited) {
+      if (mark >= name || !mark.startsWith(name.slice(0, 8))) continue;
+      await system.store.delete(system.key(PENDING, mark));
+      this.#inherited.delete(mark);
     }
   }
 
@@ -184,8 +250,10 @@ export class StoredArchive implements ArchiveWriter {
     const segment = this.#segment!;
     const bytes = segment.subarray(0, Number(end - this.#start));
     this.#partAt = performance.now();
-    const name = `${segmentName(timeline, this.#start, this.segmentSize)}${PARTIAL}`;
+    const whole = segmentName(timeline, this.#start, this.segmentSize);
+    const name = `${whole}${PARTIAL}`;
     const key = system.key('wal', name);
+    await this.#dropMarksBefore(whole);
     // A new connection receives the segment from its start. Skip the upload if the stored file
     // already begins with these bytes, because a shorter copy would discard archived WAL.
     if (this.#earlier?.key !== key)
@@ -209,20 +277,27 @@ export class StoredArchive implements ArchiveWriter {
     return packed;
   }
 
-  /** The checksum is uploaded first, so that no complete segment lacks one. */
-  async #put(task: Task): Promise<void> {
-    const { system } = this.#options;
-    const { store } = system;
-    const { name, bytes } = task;
-    const zstd = task.kind === 'segment' ? (this.#options.zstd ?? null) : null;
-    if (task.kind === 'segment') {
-      const [key, sum] = [system.key('sums', name), Buffer.from(`${sumOf(bytes)}\n`)];
-      if (!(await store.create(key, sum))) this.#requireSame(key, await store.get(key), sum);
-    }
+  /**
+   * The checksum is uploaded first, so that no complete segment lacks one.
+   * @param earlier the uploads that are under way
+   */
+  async #put({ name, bytes, end, isFirst }: Task, earlier: readonly Task[]): Promise<void> {
+    const { system, lost } = this.#options;
+    const zstd = end === null ? null : (this.#options.zstd ?? null);
+    if (isFirst) await this.#dropMarksBefore(name);
+    await settle([end && this.#putSum(name, bytes), ...earlier.map((one) => this.#overtake(one))]);
+    this.#check();
+    lost.throwIfAborted();
     const key = system.key('wal', name);
-    if (!(await store.create(key, zstd === null ? bytes : compress(bytes, zstd))))
+    if (!(await system.store.create(key, zstd === null ? bytes : compress(bytes, zstd))))
       this.#requireSame(key, await system.wal(name), bytes);
-    if (task.kind === 'segment') await store.delete(`${key}${PARTIAL}`);
+  }
+
+  async #putSum(name: string, bytes: Buffer): Promise<void> {
+    const { system } = this.#options;
+    const [key, sum] = [system.key('sums', name), Buffer.from(`${sumOf(bytes)}\n`)];
+    if (!(await system.store.create(key, sum)))
+      this.#requireSame(key, await system.store.get(key), sum);
   }
 
   #requireSame(key: string, there: Buffer | null, bytes: Buffer): void {
@@ -236,4 +311,10 @@ export class StoredArchive implements ArchiveWriter {
       },
     );
   }
+}
+
+/** Like Promise.all(), but after a failure no request is left running, for stop() to miss. */
+async function settle(requests: readonly (Promise<void> | null | undefined)[]): Promise<void> {
+  await Promise.allSettled(requests);
+  await Promise.all(requests);
 }

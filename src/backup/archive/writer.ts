@@ -83,6 +83,8 @@ export interface ArchiveWriter {
   readonly flushed: Lsn;
   /** Whether the backlog is so large that no more WAL should be received now. */
   readonly full: boolean;
+  /** Called when there is room for more WAL. */
+  onRoom?: () => void;
 
   /** Where archiving resumes, within `history` if it is given. Null for an empty archive. */
   end(history?: TimelineHistory): WalPoint | null;

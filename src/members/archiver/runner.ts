@@ -29,6 +29,8 @@ export interface ArchiverRunnerOptions {
   environment: () => Promise<Record<string, string>>;
   /** Whether the group is stopped. Then nothing is archived, and that is no error to report. */
   stopped: () => boolean;
+  /** Whether every host that may archive next would fill the holes of uploads in progress. */
+  mayOvertake: () => boolean;
   tell: (event: EventDraft) => void;
   log: Log;
 }
@@ -120,8 +122,8 @@ export class ArchiverRunner {
   }
 
   async #take(): Promise<void> {
-    const { dir, environment } = this.#options;
-    const wanted = this.#wanted;
+    const { dir, environment, mayOvertake } = this.#options;
+    const wanted = this.#wanted && { ...this.#wanted, overtakes: mayOvertake() };
     this.#adopt();
     this.#status = await readStatus(dir);
     if (wanted === undefined) return;
