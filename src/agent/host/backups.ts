@@ -26,6 +26,7 @@ export interface Assignment {
   systemIdentifier: string;
   repository: Required<RepositorySpec>;
   needsBackup: boolean;
+  hasBegun: boolean;
   /** Whether the process only reads what the repository has. */
   watchesOnly: boolean;
 }
@@ -61,6 +62,7 @@ export function assignmentOf(
     systemIdentifier,
     repository: { archive, backup },
     needsBackup,
+    hasBegun: archiver.begun,
     watchesOnly,
   };
 }
@@ -230,7 +232,8 @@ export class BackupRunner {
     );
     if (now - this.#seen.at > STALE_MS) held.push('backup', 'test', 'prune');
     else if (isDown || isEarly) held.push('backup');
-    const parts = [status, wanted.document, wanted.secrets, held.join(), this.#looks];
+    const { document, secrets, hasBegun } = wanted;
+    const parts = [status, document, secrets, hasBegun, held.join(), this.#looks];
     if (this.#child !== null && parts.every((part, i) => part === this.#sent[i])) return;
     this.#sent = parts;
     const orders: ScheduleOrders = {

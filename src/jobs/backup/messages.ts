@@ -43,6 +43,8 @@ export interface ScheduleOrders extends KnownCluster {
   /** The one repository that the process serves, and the state of its archiver. */
   repository: Required<RepositorySpec>;
   archiver: ArchiveStatus;
+  /** Whether WAL has ever been archived to the repository. Until then it need not exist. */
+  hasBegun: boolean;
   /** See `ArchiveRecord.needsBackup`. */
   needsBackup: boolean;
   /** The tasks that must not begin now. */

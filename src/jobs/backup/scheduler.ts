@@ -10,6 +10,7 @@ import { ifDamaged } from '../../backup/info.ts';
 import { OfAnotherCluster, readOwner } from '../../backup/owner.ts';
 import { pruneBackups } from '../../backup/remove.ts';
 import { SystemFolder } from '../../backup/repository.ts';
+import type { Store } from '../../backup/store.ts';
 import { relativesOf } from '../../backup/succession.ts';
 import {
   chooseJob,
@@ -89,8 +90,7 @@ export class Scheduler {
     const control = this.#control;
     const { document, group, systemIdentifier } = this.#orders();
     try {
-      const { repo, ...options } = this.#repository;
-      const store = await repositoryOf(control, repo, options);
+      const store = await this.#open();
       const system = SystemFolder.of(store, document.spec.cluster, group, systemIdentifier);
       this.#system = system;
       const pause = store.local('.') === null ? LOOK_MS.bucket : LOOK_MS.folder;
@@ -103,6 +103,21 @@ export class Scheduler {
       }
     } catch (error) {
       if (!control.signal.aborted) this.#tell({ ended: this.#task, error: toReport(error) });
+    }
+  }
+
+  /** Waits for a repository that the archiver has yet to create. That one tells if it can't. */
+  async #open(): Promise<Store> {
+    const control = this.#control;
+    for (;;) {
+      const [{ hasBegun }, { repo, ...options }] = [this.#orders(), this.#repository];
+      try {
+        return await repositoryOf(control, repo, options);
+      } catch (error) {
+        if (hasBegun || !hasCode(error, 'no-such-backup')) throw error;
+      }
+      await this.#bell.wait(LOOK_MS.folder, control.signal);
+      control.signal.throwIfAborted();
     }
   }
 
