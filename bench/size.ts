@@ -6,6 +6,8 @@ import type { Comparison, SizePart } from './size/part.ts';
 const PARTS: Record<string, () => Promise<{ part: SizePart }>> = {
   tenants: () => import('./size/tenants.ts'),
   hosts: () => import('./size/hosts.ts'),
+  backups: () => import('./size/backups.ts'),
+  backlog: () => import('./size/backlog.ts'),
 };
 
 function ratioOf({ values: [small, large] }: Comparison): number | null {
