@@ -5,6 +5,7 @@ import type { Comparison, SizePart } from './size/part.ts';
 
 const PARTS: Record<string, () => Promise<{ part: SizePart }>> = {
   tenants: () => import('./size/tenants.ts'),
+  files: () => import('./size/files.ts'),
   hosts: () => import('./size/hosts.ts'),
   backups: () => import('./size/backups.ts'),
   backlog: () => import('./size/backlog.ts'),
