@@ -21,8 +21,6 @@ interface Load {
 /** `error` says why a datanode has no figures. */
 export type DatanodeLoad = { name: string; error?: string } & Partial<Load>;
 
-/** The rows and the size take a session in each database, so they are left out if there are more. */
-const MOST_DATABASES = 10;
 const SAMPLE_MS = 250;
 const CONNECT_MS = 3_000;
 const ACTIVITY = `
@@ -54,15 +52,13 @@ export async function measureDatanodes(
   );
 }
 
-function measure(datanode: Connect): Promise<Partial<Load>> {
+function measure(datanode: Connect): Promise<Load> {
   return within(datanode('postgres'), async (sql) => {
     const look = async () =>
       (await sql.query<Record<'sessions' | 'active' | 'xid' | 'at', number>>(ACTIVITY))[0]!;
     const first = await look();
     const total = { rows: 0, bytes: 0 };
-    const databases = await databasesOf(datanode);
-    const isMeasured = databases.length <= MOST_DATABASES;
-    for (const database of isMeasured ? databases : []) {
+    for (const database of await databasesOf(datanode)) {
       const [found] = await within(datanode(database), async (one) => {
         // By default, Citus hides its shard tables, which contain the rows, from catalog queries.
         await one.query("set citus.show_shards_for_app_name_prefixes = '*'");
@@ -74,7 +70,7 @@ function measure(datanode: Connect): Promise<Partial<Load>> {
     await sleep(SAMPLE_MS);
     const { sessions, active, xid, at } = await look();
     return {
-      ...(isMeasured && total),
+      ...total,
       sessions,
       active,
       writesPerSecond: Math.round((xid - first.xid) / (at - first.at)),
