@@ -11,7 +11,7 @@ import type { SizePart } from './part.ts';
 
 async function measure(days: number): Promise<{ seconds: number; megabytes: number }> {
   const dir = mkdtempSync(join(tmpdir(), 'pgorbit-bench-'));
-  const remove = cleanUpWith(() => rmSync(dir, { recursive: true, force: true }));
+  const remove = cleanUpWith(async () => rmSync(dir, { recursive: true, force: true }));
   try {
     const [repository, hook, usage] = [join(dir, 'r'), join(dir, 'hook.cjs'), join(dir, 'usage')];
     await agedRepository(repository, { days, segmentsADay: 100, segmentSize: 1 << 24 });

@@ -77,11 +77,11 @@ async function rewind(cluster: TestCluster): Promise<void> {
 
 function stepsOf(cluster: TestCluster): Record<string, () => Promise<void>> {
   const repo = ['--repo', join(cluster.folder, 'backups')];
-  const patient = ['--timeout', `${STEP_MS / 1_000}s`];
-  const restore = ['restore', '--in-place', '--at', 'end', '--yes', ...repo, ...patient];
+  const timeout = ['--timeout', `${STEP_MS / 1_000}s`];
+  const restore = ['restore', '--in-place', '--at', 'end', '--yes', ...repo, ...timeout];
   const replica = ['--host', 'h2', '--port', String(cluster.firstPort + 21)];
   return {
-    'new replica': () => command(cluster, 'add', 'replica', ...replica, ...patient),
+    'new replica': () => command(cluster, 'add', 'replica', ...replica, ...timeout),
     rewind: () => rewind(cluster),
     backup: () => command(cluster, 'backup', ...repo),
     'delta restore': () => command(cluster, ...restore, '--delta'),

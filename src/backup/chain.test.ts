@@ -141,11 +141,11 @@ describe('walChain after restores in place', () => {
 /** What walChain() means, found by visiting every segment. */
 function visitEach(
   input: ChainInput,
-  names: readonly string[],
+  files: readonly string[],
   history: TimelineHistory,
 ): Pick<Chain, 'missing' | 'end' | 'pruned'> & { segments: Segment[] } {
   const size = input.backup.segmentSize;
-  const archived = new Set(names);
+  const archived = new Set(files);
   const inBackup = new Set(input.own);
   const isPruned = (start: Lsn): boolean =>
     start < (input.archive.horizon.get(segmentTimeline(history, start, size)) ?? 0n);
@@ -156,7 +156,7 @@ function visitEach(
     if (inBackup.has(name)) return { name, start, archived: false, partial: false };
     return archived.has(`${name}.partial`) ? { name, start, archived: true, partial: true } : name;
   };
-  const last = [...input.own, ...names.map((name) => name.replace(/\.partial$/, ''))].reduce<Lsn>(
+  const last = [...input.own, ...files.map((name) => name.replace(/\.partial$/, ''))].reduce<Lsn>(
     (most, name) => {
       const id = parseSegmentName(name, size);
       return id !== null &&

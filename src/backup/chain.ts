@@ -142,7 +142,7 @@ export function segmentsOf(
     for (; start >= run.from && start + size > from && found.length < last; start -= size)
       found.push({ name: nameAt(history, start, segmentSize), start, archived, partial });
   }
-  return found.reverse();
+  return found.toReversed();
 }
 
 /** The segment with this name, if a restore replays it. */

@@ -21,7 +21,7 @@ import { compare } from './survey.ts';
 export type DriftNeeds = DeclaredNeeds & StatusNeeds;
 
 /** How long `status` waits if there is no result yet, as after an election. */
-const PATIENCE_MS = 3_000;
+const FIRST_RESULT_TIMEOUT_MS = 3_000;
 
 /** A cluster that only follows another would not apply its declarations. */
 async function declaring(agent: DriftNeeds, spec: ClusterSpec | undefined): Promise<GroupSpec[]> {
@@ -52,7 +52,7 @@ export async function lastReports(
   const waiting = new AbortController();
   await Promise.race([
     Promise.all(unknown.map((group) => refresh(agent, group))),
-    sleep(PATIENCE_MS, waiting.signal),
+    sleep(FIRST_RESULT_TIMEOUT_MS, waiting.signal),
   ]);
   waiting.abort();
   const ages = groups.flatMap(({ name }) => drift.of(name)?.ageMs ?? []);
