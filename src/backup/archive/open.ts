@@ -82,11 +82,13 @@ export class OpenArchive<Lock extends Held> {
     const { zstd = null } = options;
     const [wal, sums] = [store.local(system.key('wal')), store.local(system.key('sums'))];
     const names = await newestNames(settledNames(store, system.name));
-    if (wal === null || sums === null || zstd !== null || store.encryption !== undefined) {
+    const pending = await readPending(store, system.name);
+    // A folder that is a copy of a bucket may have marks, which only StoredArchive removes.
+    const isPlain = zstd === null && store.encryption === undefined && pending.length === 0;
+    if (wal === null || sums === null || !isPlain) {
       const { lost } = this.held!;
       if (zstd !== null) requireZstd();
       const partialMs = options.partialMs ?? (wal === null ? undefined : FOLDER_PARTIAL_MS);
-      const pending = await readPending(store, system.name);
       this.#writer = new StoredArchive({
         ...options,
         system,

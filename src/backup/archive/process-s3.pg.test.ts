@@ -1,5 +1,5 @@
 /** Tests the archiver process with a repository in S3. The access keys are in its environment. */
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { TestPostgres, suiteVersions } from '../../wal/testing/postgres.ts';
@@ -8,7 +8,7 @@ import { archivedBy, archiverOf, startedIn } from '../testing/archiver.ts';
 import { TestS3 } from '../testing/s3-server.ts';
 import { checkSegment } from '../verify.ts';
 import { sleep } from '../../system/lifecycle.ts';
-import { parseSegmentName, segmentName } from '../../system/lsn.ts';
+import { parseLsn, parseSegmentName, segmentName } from '../../system/lsn.ts';
 import { logFile, readStatus } from './files.ts';
 import { readPending } from './pending.ts';
 import { adoptArchiver } from './process.ts';
@@ -98,6 +98,40 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version)
     for (const count of [1, 2, 3, 4, 5])
       expect(await checkSegment(system!, after(count))).toBe(null);
     expect(await readPending(system!.store, system!.name)).toEqual([]);
+  });
+
+  it('reports nothing of a new timeline while a segment of the old one is on its way', async () => {
+    const [system] = await SystemFolder.all(await openRepository(s3.store()));
+    const { segment } = await archivedBy(running, server);
+    const held = segmentName(1, parseSegmentName(segment!, MB)!.start + BigInt(2 * MB), MB);
+    const kill = async (): Promise<void> => {
+      const killed = adoptArchiver(running)!;
+      process.kill(killed.id.pid, 'SIGKILL');
+      await killed.exited;
+    };
+    await kill();
+    await server.writeWal(5.5);
+    await server.stop();
+    writeFileSync(join(server.data, 'standby.signal'), '');
+    await server.start();
+    await server.value('select pg_promote()');
+    s3.fault = ({ method, key }) =>
+      method === 'PUT' && key.endsWith(`wal/${held}`) ? { kind: 'silence' } : null;
+    config = { ...config, epoch: 4 };
+    running = await started();
+    // The WAL sender has sent all of the old timeline, and waits for the next command.
+    while (!s3.keys().some((key) => key.endsWith(`pending/${held}`))) await sleep(20);
+    await server.until(`select count(*) from pg_replication_slots where active`, '0');
+    await sleep(5 * config.flushMs);
+    const kept = await server.value('select restart_lsn from pg_replication_slots');
+    expect(parseLsn(kept)).toBeLessThanOrEqual(parseSegmentName(held, MB)!.start);
+
+    await kill();
+    s3.fault = () => null;
+    config = { ...config, epoch: 5 };
+    running = await started();
+    expect(await archivedBy(running, server)).toMatchObject({ timeline: 2, gap: null });
+    expect(await checkSegment(system!, held)).toBe(null);
   });
 
   it.each([

@@ -274,6 +274,10 @@ async function streamTimeline(
     );
     writer.onRoom = () => stream.proceed();
     await stream.run();
+    await writer.drain?.(options.signal).catch((error: unknown) => {
+      if (!options.signal.aborted) options.onRefused?.();
+      throw error;
+    });
   } catch (error) {
     throw isMissingFile(error) ? gap(writer, options.source.member, error) : error;
   }

@@ -153,8 +153,9 @@ describe('StoredArchive', () => {
   it('stores history files, and resets the flushed position on a new timeline', async () => {
     archive.saveHistory(2, '1\t0/180000\tno recovery target specified\n');
     write(archive, 0, SIZE);
+    await archive.drain(new AbortController().signal);
     archive.begin({ timeline: 2, lsn: BigInt(SIZE) });
-    while (!s3.keys().some((key) => key.endsWith(`wal/${FIRST}`))) await delay(2);
+    expect(await stored(FIRST)).not.toBeNull();
     expect((await stored('00000002.history'))!.toString()).toContain('0/180000');
     expect(archive.flushed).toBe(BigInt(SIZE));
     write(archive, 0, 10);
@@ -186,7 +187,15 @@ describe('StoredArchive with a backlog', () => {
       await readPending(system.store, system.name),
     ];
     const lost = new AbortController().signal;
-    const opened = new StoredArchive({ system, segmentSize: SIZE, names, pending, lost, ...more });
+    const opened = new StoredArchive({
+      system,
+      segmentSize: SIZE,
+      names,
+      pending,
+      lost,
+      mayOvertake: () => true,
+      ...more,
+    });
     cleanup.push(() => opened.stop());
     opened.begin({ timeline: 1, lsn: first ? start(first) : (opened.end()?.lsn ?? start(1)) });
     while (opened.written <= start(last))
@@ -284,27 +293,29 @@ describe('StoredArchive with a backlog', () => {
     expect(inBucket('wal')).toEqual([name(1)]);
   });
 
-  it('stores the segments in order while it may not overtake', async () => {
-    const release = holdUploads(2);
-    const one = await resume(5, { mayOvertake: () => false });
-    while (inBucket('sums').length < 5) await delay(2);
-    expect(await reading()).toEqual(['0/200000', [], 0]);
-    release(new Error('refused'));
-    await expect(flushedTo(one, 5 * SIZE)).rejects.toThrow('refused');
-    await one.stop();
-    expect([inBucket('wal'), inBucket(PENDING)]).toEqual([[name(1)], []]);
-  });
+  it.each([() => false, undefined])(
+    'stores the segments in order unless it may overtake',
+    async (mayOvertake) => {
+      const release = holdUploads(2);
+      const one = await resume(5, { mayOvertake });
+      while (inBucket('sums').length < 5) await delay(2);
+      expect(await reading()).toEqual(['0/200000', [], 0]);
+      release(new Error('refused'));
+      await expect(flushedTo(one, 5 * SIZE)).rejects.toThrow('refused');
+      await one.stop();
+      expect([inBucket('wal'), inBucket(PENDING)]).toEqual([[name(1)], []]);
+    },
+  );
 
-  it('stores nothing of a timeline before all of the previous one', async () => {
+  it('begins no timeline before all of the previous one is stored', async () => {
     const release = holdUploads(2);
     const one = await resume(3);
-    one.begin({ timeline: 2, lsn: start(4) });
-    one.write(start(4), Buffer.alloc(2 * SIZE + 100));
     await arrivalOf(3);
+    expect(() => one.begin({ timeline: 2, lsn: start(4) })).toThrow('not stored yet');
+    const draining = one.drain(new AbortController().signal);
     release(new Error('refused'));
-    await expect(flushedTo(one, 5 * SIZE)).rejects.toThrow('refused');
-    await one.stop();
-    expect(inBucket('wal')).toEqual([1, 3].map(name));
+    await expect(draining).rejects.toThrow('refused');
+    expect([one.timeline, one.flushed]).toEqual([1, start(2)]);
   });
 
   it.each([

@@ -6,7 +6,7 @@
  * A complete segment is never replaced with different content.
  */
 import { PgorbitError } from '../../system/errors.ts';
-import { Bell, Lifecycle } from '../../system/lifecycle.ts';
+import { Bell, Lifecycle, sleep } from '../../system/lifecycle.ts';
 import { historyFileName, type TimelineHistory, type WalPoint } from '../../wal/history.ts';
 import { type Lsn, segmentName, segmentStart } from '../../system/lsn.ts';
 import { ifDamaged } from '../info.ts';
@@ -22,6 +22,7 @@ const MOST_WAITING = { folder: 64 * 1024 * 1024, bucket: 128 * 1024 * 1024 };
 /** The default of `partialMs`. The upload happens sooner if the server requests a reply. */
 const PARTIAL_MS = 10_000;
 const IDLE_MS = 500;
+const DRAIN_POLL_MS = 20;
 /** Smaller frames would compress badly. */
 const FRAME_BYTES = 256 * 1024;
 
@@ -34,7 +35,7 @@ export interface StoredArchiveOptions {
   names: readonly string[];
   /** The segments for which earlier archivers have left a mark. */
   pending?: readonly string[];
-  /** Whether a segment may be stored before an earlier one. By default it may. */
+  /** Whether a segment may be stored before an earlier one. By default it may not. */
   mayOvertake?: (() => boolean) | undefined;
   /** Aborts when another process may be writing to the archive. */
   lost: AbortSignal;
@@ -46,7 +47,7 @@ interface Task {
   name: string;
   bytes: Buffer;
   /** Where the segment ends; null for a history file. */
-  end: WalPoint | null;
+  end: Lsn | null;
   /** Whether this is the first segment since begin(). */
   isFirst: boolean;
   /** Set when the upload begins. Resolves when the file is stored. */
@@ -106,10 +107,16 @@ export class StoredArchive implements ArchiveWriter {
     return archiveEnd(this.#options.names, this.segmentSize, history);
   }
 
-  /**
-   * Complete segments of the previous timeline are still uploaded, but no longer change `flushed`.
-   */
+  async drain(signal: AbortSignal): Promise<void> {
+    for (; this.#tasks.length > 0; await sleep(DRAIN_POLL_MS, signal)) {
+      signal.throwIfAborted();
+      this.#check();
+    }
+  }
+
   begin(at: WalPoint): void {
+    if (this.#tasks.some(({ end }) => end !== null))
+      throw new Error('segments of the previous timeline are not stored yet');
     this.timeline = at.timeline;
     this.#segment = null;
     this.#start = this.written = this.flushed = segmentStart(at.lsn, this.segmentSize);
@@ -135,7 +142,7 @@ export class StoredArchive implements ArchiveWriter {
         this.#add({
           name: segmentName(this.timeline, this.#start, this.segmentSize),
           bytes: this.#segment,
-          end: { timeline: this.timeline, lsn: this.written },
+          end: this.written,
           isFirst: this.#isFirst,
         });
         this.#isFirst = false;
@@ -202,13 +209,13 @@ export class StoredArchive implements ArchiveWriter {
     task.isStored = true;
     if (this.#inherited.delete(task.name)) task.marking ??= Promise.resolve();
     await settle([
-      task.end && system.store.delete(system.key('wal', `${task.name}${PARTIAL}`)),
+      task.end === null ? null : system.store.delete(system.key('wal', `${task.name}${PARTIAL}`)),
       task.marking?.then(() => system.store.delete(system.key(PENDING, task.name))),
     ]);
     task.isDone = true;
     while (this.#tasks[0]?.isDone) {
       const { end } = this.#tasks.shift()!;
-      if (end?.timeline === this.timeline && end.lsn > this.flushed) this.flushed = end.lsn;
+      if (end !== null && end > this.flushed) this.flushed = end;
     }
     this.#bell.ring();
     if (!this.full) this.onRoom();
@@ -218,7 +225,7 @@ export class StoredArchive implements ArchiveWriter {
   async #overtake(task: Task): Promise<void> {
     const { system, mayOvertake } = this.#options;
     if (task.isStored) return;
-    if (mayOvertake?.() === false) return task.storing;
+    if (mayOvertake?.() !== true) return task.storing;
     await (task.marking ??= system.store.put(system.key(PENDING, task.name), Buffer.from('\n')));
   }
 
@@ -285,7 +292,10 @@ export class StoredArchive implements ArchiveWriter {
     const { system, lost } = this.#options;
     const zstd = end === null ? null : (this.#options.zstd ?? null);
     if (isFirst) await this.#dropMarksBefore(name);
-    await settle([end && this.#putSum(name, bytes), ...earlier.map((one) => this.#overtake(one))]);
+    await settle([
+      end === null ? null : this.#putSum(name, bytes),
+      ...earlier.map((one) => this.#overtake(one)),
+    ]);
     this.#check();
     lost.throwIfAborted();
     const key = system.key('wal', name);

@@ -85,6 +85,11 @@ export interface ArchiveWriter {
   readonly full: boolean;
   /** Called when there is room for more WAL. */
   onRoom?: () => void;
+  /**
+   * Resolves when all complete segments are durable. It must precede begin() on the next timeline,
+   * whose positions would otherwise release WAL that the archive still lacks.
+   */
+  drain?(signal: AbortSignal): Promise<void>;
 
   /** Where archiving resumes, within `history` if it is given. Null for an empty archive. */
   end(history?: TimelineHistory): WalPoint | null;
