@@ -9,12 +9,13 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import { crc32c } from '../../wal/crc32c.ts';
 import { parseLsn, segmentName, segmentOffset } from '../../system/lsn.ts';
 import { WAL_PAGE } from '../../wal/page.ts';
 import { TestPostgres, VERSIONS } from '../../wal/testing/postgres.ts';
 import { readControlFile } from '../control.ts';
+import { RewindSource, watchSource } from './source.ts';
 import { caughtUp, contents, follow, makePair, promote, rewindTo } from './testing/pair.ts';
 import { work } from './testing/workload.ts';
 import { errorOf } from '../../system/testing/fixtures.ts';
@@ -110,6 +111,23 @@ describe.skipIf(!Number.isFinite(newest))('an unsafe rewind (needs PostgreSQL)',
 
     const reason = new Error('enough');
     await expect(rewindTo(old, next, { signal: AbortSignal.abort(reason) })).rejects.toBe(reason);
+
+    // A session that ends during the listing says nothing about the data.
+    for (const statement of ['list', 'fetch']) {
+      const sql = next.session();
+      onTestFinished(() => sql.close());
+      const watched = watchSource(sql);
+      const source = new RewindSource(async (asked, params) => {
+        if (asked === statement)
+          await sql.query('select pg_terminate_backend(pg_backend_pid())').catch(() => null);
+        return watched.ask(asked, params);
+      }, 'next');
+      expect(watched.explains(reason)).toBe(false);
+      await expect(source.list('PG', new AbortController().signal)).rejects.toThrow(
+        'could not read',
+      );
+      expect(watched.explains(reason)).toBe(true);
+    }
 
     expect((await rewindTo(old, next)).how).toBe('rewound');
     await follow(old, next);

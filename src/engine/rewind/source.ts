@@ -2,13 +2,13 @@
  * Reads from the running primary over SQL (like libpq_source.c of pg_rewind). All errors are
  * PgorbitError.
  */
-import { messageOf, PgorbitError } from '../../system/errors.ts';
+import { errnoOf, messageOf, PgorbitError } from '../../system/errors.ts';
 import { type TimelineHistory, historyFileName, parseHistory } from '../../wal/history.ts';
 import { type Lsn, formatLsn, parseLsn, segmentOffset } from '../../system/lsn.ts';
 import { LONG_HEADER, SHORT_HEADER, WAL_PAGE } from '../../wal/page.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { type ControlData, parseControlFile } from '../control.ts';
-import type { Sql } from '../sql.ts';
+import { isAway, type Sql } from '../sql.ts';
 import type { Listing, Range } from './plan.ts';
 import { refusal } from './refusal.ts';
 
@@ -83,6 +83,35 @@ export function answerFrom(sql: Sql): AskSource {
       throw new PgorbitError('internal', `a rewind asked for ${statement} of ${paths.join(', ')}`);
     const timeoutMs = statement === 'checkpoint' ? CHECKPOINT_TIMEOUT_MS : QUERY_TIMEOUT_MS;
     return sql.query(text, params, { timeoutMs });
+  };
+}
+
+/**
+ * The SQLSTATEs too_many_connections, and invalid_cursor_name and no_active_sql_transaction, which
+ * mean that a new session has replaced the one that was listing the files.
+ */
+const SESSION_LOST = /^(?:53300|34000|25P01)$/;
+
+const isSourceAway = (error: unknown): boolean =>
+  isAway(error) || SESSION_LOST.test(errnoOf(error) ?? '');
+
+export interface WatchedSource {
+  ask: AskSource;
+  /** Whether `error` is due to the source's being unavailable, and so says nothing about the data. */
+  explains(error: unknown): boolean;
+}
+
+/** Like answerFrom(). An error loses its code on the way through a task, so it is judged here. */
+export function watchSource(sql: Sql): WatchedSource {
+  const answer = answerFrom(sql);
+  let wasAway = false;
+  return {
+    ask: (statement, params) =>
+      answer(statement, params).catch((error: unknown) => {
+        wasAway ||= isSourceAway(error);
+        throw error;
+      }),
+    explains: (error) => wasAway || isSourceAway(error),
   };
 }
 

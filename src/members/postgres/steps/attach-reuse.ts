@@ -4,7 +4,7 @@
  * that an interrupted attempt is deleted and repeated.
  */
 import { join } from 'node:path';
-import { answerFrom } from '../../../engine/rewind/source.ts';
+import { watchSource } from '../../../engine/rewind/source.ts';
 import { isAway } from '../../../engine/sql.ts';
 import { PgorbitError, toReport } from '../../../system/errors.ts';
 import type { PostgresClient } from '../client.ts';
@@ -36,8 +36,7 @@ export async function attachByReuse(
   await storage.create(folder.marker(0, order.term));
   await member.environment.volume.makeData(place.dir);
   const source = member.connections.to(primary);
-  const ask = answerFrom(source);
-  let away = false;
+  const watched = watchSource(source);
   try {
     member.nowDoing(`waiting for ${primary.member} to start`);
     await awaitStart(member, source, signal);
@@ -52,11 +51,7 @@ export async function attachByReuse(
       oldDataDir: join(aside, 'data'),
       old,
       systemIdentifier,
-      source: (...question) =>
-        ask(...question).catch((error: unknown) => {
-          away ||= isAway(error);
-          throw error;
-        }),
+      source: watched.ask,
       sourceName: primary.member,
       onProgress: ({ done, total }) =>
         member.nowDoing(`${doing}: ${10 * Math.floor((10 * done) / Math.max(1, total))} %`),
@@ -75,7 +70,7 @@ export async function attachByReuse(
   } catch (error) {
     if (signal.aborted) throw error;
     const { message } = toReport(error);
-    if (away || isAway(error))
+    if (watched.explains(error))
       throw new PgorbitError(
         'host-unreachable',
         `${place.member} can't get the upgraded data while ${primary.member} is unavailable: ${message}`,

@@ -2,9 +2,8 @@
  * Rewinds a member's data, instead of replacing them by a new copy. Changes that the member made
  * after the timelines had forked are undone.
  */
-import { answerFrom } from '../../../engine/rewind/source.ts';
-import { isAway } from '../../../engine/sql.ts';
-import { errnoOf, PgorbitError, toReport } from '../../../system/errors.ts';
+import { watchSource } from '../../../engine/rewind/source.ts';
+import { PgorbitError, toReport } from '../../../system/errors.ts';
 import { displayName } from '../../../decide/group/goals.ts';
 import { orStartAfresh } from '../../../model/repair.ts';
 import type { Member } from '../member.ts';
@@ -17,7 +16,6 @@ import { disksOf, waitForRoom } from '../../../model/space.ts';
  * new primary do not compete with it for the processor and the disk.
  */
 const SPARE_MS = 100;
-const TOO_MANY_CONNECTIONS = '53300';
 /** One death of an agent may have any cause. After this many, the rewind counts as failed. */
 const MOST_DEATHS = 3;
 
@@ -42,6 +40,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
   let begun = false;
   let uncount: (() => Promise<void>) | undefined;
   const source = member.connections.to(from);
+  const watched = watchSource(source);
   try {
     if (from === goal.upstream) await source.makeSlot(goal.slot);
     // Older WAL would not show all pages that have changed.
@@ -56,7 +55,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
       from: timeline,
       discarded,
     } = await member.data.rewind({
-      source: answerFrom(source),
+      source: watched.ask,
       sourceName: displayName(from),
       signal,
       onProgress: ({ done, total }) =>
@@ -97,7 +96,7 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
   } catch (error) {
     if (signal.aborted) throw error;
     // This error says nothing about the data, so they are kept for the next attempt.
-    if (!begun && (isAway(error) || errnoOf(error) === TOO_MANY_CONNECTIONS))
+    if (!begun && watched.explains(error))
       throw new PgorbitError(
         'host-unreachable',
         `${place.member} cannot be rewound while ${displayName(from)} is unavailable: ${toReport(error).message}`,
