@@ -19,7 +19,7 @@ const tenants = (count: number, state = 'idle'): TextRow[] =>
 const ofOnePool = (count: number): TextRow[] =>
   Array.from({ length: count }, () => ({ database: 'shop', user: 'app', state: 'idle' }));
 
-function pgBouncer() {
+function pgBouncer(isRenewing = () => false) {
   const settings: Record<string, string> = { ...USUAL };
   const commands: string[] = [];
   let servers: TextRow[] = [];
@@ -27,14 +27,18 @@ function pgBouncer() {
     connections: CONNECTIONS,
     pgbouncer: { settings: { server_lifetime: '40' } as Record<string, string> },
   } as PgBouncerConfig;
-  const idle = new IdleConnections(config, async (sent) => {
-    for (const command of [sent].flat()) {
-      commands.push(command);
-      const [, name, value] = /^SET (\w+) = '(.*)'$/.exec(command) ?? [];
-      if (name !== undefined) settings[name] = value!;
-    }
-    return servers;
-  });
+  const idle = new IdleConnections(
+    config,
+    async (sent) => {
+      for (const command of [sent].flat()) {
+        commands.push(command);
+        const [, name, value] = /^SET (\w+) = '(.*)'$/.exec(command) ?? [];
+        if (name !== undefined) settings[name] = value!;
+      }
+      return servers;
+    },
+    isRenewing,
+  );
   /** @returns the settings after the supervisor has seen these connections */
   async function look(ms: number, shown: TextRow[], room: Room, pairs = 1_000) {
     vi.advanceTimersByTime(ms);
@@ -53,6 +57,14 @@ test('a rush of pools is stopped well below the limit, also after a RELOAD', asy
   expect(await look(50, tenants(14), ROOMY)).toEqual(OVER);
   expect(await look(50, tenants(2), ROOMY)).toEqual(NEAR);
   expect(await look(600, tenants(2), ROOMY)).toEqual(USUAL);
+});
+
+test('busy pools keep their connections while logins are about to be ended', async () => {
+  let isRenewing = false;
+  const { look } = pgBouncer(() => isRenewing);
+  expect(await look(0, tenants(14), ROOMY)).toEqual(OVER);
+  isRenewing = true;
+  expect(await look(50, tenants(14), ROOMY)).toEqual(NEAR);
 });
 
 test('pools that arrive slowly get the short timeout first', async () => {

@@ -25,6 +25,7 @@ const MOMENT_MS = 500;
 export class IdleConnections {
   readonly #config: PgBouncerConfig;
   readonly #ask: Ask;
+  readonly #isRenewing: () => boolean;
   /** A supervisor begins with RELOAD, which undoes what its predecessor has set. */
   #isLowered = false;
   #room: Room | null = null;
@@ -32,7 +33,9 @@ export class IdleConnections {
   /** When the recent pools were seen with a connection. */
   readonly #seen = new Map<string, { first: number; last: number }>();
 
-  constructor(config: PgBouncerConfig, ask: Ask) {
+  /** @param isRenewing whether logins are about to be ended, so that no transaction may need one */
+  constructor(config: PgBouncerConfig, ask: Ask, isRenewing: () => boolean) {
+    this.#isRenewing = isRenewing;
     this.#config = config;
     this.#ask = ask;
     this.#ceiling = config.connections;
@@ -50,7 +53,8 @@ export class IdleConnections {
     // The room counts only together with the connections of the same moment.
     if (room !== this.#room) this.#ceiling = ceilingOf(connections, servers.length, room);
     this.#room = room;
-    const pressure = pressureOf(connections, this.#ceiling, this.#usageOf(servers));
+    const found = pressureOf(connections, this.#ceiling, this.#usageOf(servers));
+    const pressure = found === 'over' && this.#isRenewing() ? 'near' : found;
     if (pressure === 'none' && !this.#isLowered) return true;
     this.#isLowered = true;
     // They are sent each time, because a RELOAD may have come in between.

@@ -81,7 +81,11 @@ export class PgBouncer {
   constructor(config: PgBouncerConfig, place: Place, running: ProcessId | null) {
     this.#config = config;
     this.#place = place;
-    this.#idle = new IdleConnections(config, (command) => this.#ask(command, 'trim'));
+    this.#idle = new IdleConnections(
+      config,
+      (command) => this.#ask(command, 'trim'),
+      () => this.#pools?.isRenewing === true,
+    );
     if (running !== null) this.#watch(adoptCompanion(running));
   }
 

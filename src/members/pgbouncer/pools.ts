@@ -66,6 +66,8 @@ export class Pools {
   readonly #config: PgBouncerConfig;
   readonly #ask: Ask;
   #size: number | undefined;
+  /** While this is set, busy pools must keep their connections (idle-connections.ts). */
+  isRenewing = false;
   /** Since when each pool has had waiting clients, room for a connection, and none. */
   #emptySince = new Map<string, number>();
   #waitingSince = new Map<string, number>();
@@ -120,8 +122,14 @@ export class Pools {
       !(await this.#ask('SHOW POOLS')).map(poolOf).filter(isHit).some(logsIn);
     if (!isUrgent && !(await isSettled())) return;
     this.#size = undefined;
-    await this.#ask('SET default_pool_size = 1');
-    if ((await until(isSettled, LOGINS_MS, POLL_MS)) || isUrgent) await this.#ask(commands);
+    this.isRenewing = true;
+    try {
+      const lifetime = settingOf(this.#config, 'server_lifetime');
+      await this.#ask(['SET default_pool_size = 1', `SET server_lifetime = '${lifetime}'`]);
+      if ((await until(isSettled, LOGINS_MS, POLL_MS)) || isUrgent) await this.#ask(commands);
+    } finally {
+      this.isRenewing = false;
+    }
   }
 
   /**
