@@ -69,7 +69,9 @@ export async function applyDeclared(
     const declared = isWhole ? declaredIn(group) : touchedBy(changes, group);
     if (declares(declared)) {
       const outcome = await inTurn(agent, () =>
-        lastDriftOf(agent).during(group.name, isWhole, () => converge(work, declared)),
+        lastDriftOf(agent).during(group, isWhole ? 'all' : declared, () =>
+          converge(work, declared),
+        ),
       );
       if ('waiting' in outcome) return { waiting: outcome.waiting };
       warnings.push(...outcome.warnings);

@@ -1,11 +1,9 @@
 /** Looks for drift from time to time, and answers those who ask for it. */
 import { onlyFollows } from '../../decide/adoption/view.ts';
 import {
-  declaredIn,
   type DeclaredReport,
   declares,
   type GivenPassword,
-  nodesOf,
   notChecked,
   withFiles,
 } from '../../model/declared.ts';
@@ -14,7 +12,7 @@ import { toReport } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { same } from '../../system/same.ts';
 import { currentStatus, type StatusNeeds } from '../status/current-status.ts';
-import { lastDriftOf } from './last-drift.ts';
+import { declaresSame, lastDriftOf } from './last-drift.ts';
 import type { DeclaredNeeds } from './servers.ts';
 import { compare } from './survey.ts';
 
@@ -48,17 +46,17 @@ export async function lastReports(
 ): Promise<{ groups: DeclaredReport[]; ageMs?: number }> {
   const drift = lastDriftOf(agent);
   const groups = await declaring(agent, agent.view.cluster?.document.spec);
-  const unknown = groups.filter(({ name }) => drift.of(name)?.hasFailed ?? true);
+  const unknown = groups.filter((group) => drift.of(group)?.hasFailed ?? true);
   const waiting = new AbortController();
   await Promise.race([
     Promise.all(unknown.map((group) => refresh(agent, group))),
     sleep(FIRST_RESULT_TIMEOUT_MS, waiting.signal),
   ]);
   waiting.abort();
-  const ages = groups.flatMap(({ name }) => drift.of(name)?.ageMs ?? []);
+  const ages = groups.flatMap((group) => drift.of(group)?.ageMs ?? []);
   return {
     groups: groups.map(
-      ({ name }) => drift.of(name)?.report ?? notChecked(name, 'the comparison is under way'),
+      (group) => drift.of(group)?.report ?? notChecked(group.name, 'the comparison is under way'),
     ),
     ...(ages.length > 0 && { ageMs: Math.max(...ages) }),
   };
@@ -76,17 +74,17 @@ export async function freshReports(
   const status = await currentStatus(agent);
   const { cluster, secrets } = agent.view;
   const stored = secrets?.roles ?? [];
-  const subjectOf = (group?: GroupSpec): unknown => group && [declaredIn(group), nodesOf(group)];
   return Promise.all(
-    groups.map((group) => {
+    groups.map(async (group) => {
       const report = async (): Promise<DeclaredReport> =>
         (await compare(agent, status, group, { files, withStatements: true, signal })).report;
-      const isInForce =
-        same(subjectOf(group), subjectOf(cluster?.document.spec.groups[group.name])) &&
-        same(withFiles(stored, files), stored);
-      return isInForce
-        ? lastDriftOf(agent).note(group.name, report)
-        : report().catch((error: unknown) => notChecked(group.name, toReport(error).message));
+      const inForce = cluster?.document.spec.groups[group.name];
+      if (!inForce || !declaresSame(group, inForce) || !same(withFiles(stored, files), stored))
+        return report().catch((error: unknown) => notChecked(group.name, toReport(error).message));
+      const result = await lastDriftOf(agent).note(group, report);
+      // The caller has given up, so the next periodic comparison takes this one's place.
+      if (signal.aborted) lastDriftOf(agent).forget(group.name);
+      return result;
     }),
   );
 }

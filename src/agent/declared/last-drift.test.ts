@@ -23,7 +23,7 @@ function setUp(tenants = 1) {
       world.comparisons += 1;
       return compare(signal);
     });
-  return { world, last, refresh };
+  return { world, group, last, refresh };
 }
 
 /** A comparison that ends when the test says so. */
@@ -43,30 +43,30 @@ test.each([
 });
 
 test('a result has its age, and ends with the term', async () => {
-  const { world, last, refresh } = setUp();
+  const { world, group, last, refresh } = setUp();
   await refresh(async () => reportOf('missing'));
   world.now += 7_000;
-  expect(last.of('main')).toMatchObject({ report: { drift: ['missing'] }, ageMs: 7_000 });
+  expect(last.of(group)).toMatchObject({ report: { drift: ['missing'] }, ageMs: 7_000 });
   world.term += 1;
-  expect(last.of('main')).toBeNull();
+  expect(last.of(group)).toBeNull();
 });
 
 test('a failure is reported, and tried again after ten times its duration', async () => {
-  const { world, last, refresh } = setUp();
+  const { world, group, last, refresh } = setUp();
   await refresh(async () => {
     world.now += 100;
     throw new Error('away');
   });
   world.now += 999;
   await refresh(async () => reportOf());
-  expect(last.of('main')!.report.warnings).toEqual([expect.stringContaining('not checked: away')]);
+  expect(last.of(group)!.report.warnings).toEqual([expect.stringContaining('not checked: away')]);
   world.now += 1;
   await refresh(async () => reportOf());
-  expect(last.of('main')!.report).toEqual(reportOf());
+  expect(last.of(group)!.report).toEqual(reportOf());
 });
 
 test('no comparison that began before the end of a repair brings the drift back', async () => {
-  const { world, last, refresh } = setUp();
+  const { world, group, last, refresh } = setUp();
   const stale = held();
   const signals: AbortSignal[] = [];
   const running: Promise<unknown>[] = [
@@ -75,14 +75,14 @@ test('no comparison that began before the end of a repair brings the drift back'
       return stale.report;
     }),
   ];
-  await last.during('main', true, async () => {
+  await last.during(group, 'all', async () => {
     await refresh(() => stale.report);
-    running.push(last.note('main', () => stale.report));
+    running.push(last.note(group, () => stale.report));
     return { report: reportOf() };
   });
   stale.end(reportOf('missing'));
   await Promise.all(running);
-  expect(last.of('main')!.report.drift).toEqual([]);
+  expect(last.of(group)!.report.drift).toEqual([]);
   expect(signals.map(({ aborted }) => aborted)).toEqual([true]);
   expect(world.comparisons).toBe(1);
 });
@@ -92,8 +92,32 @@ test.each([
   ['and forgets one with findings', false, ['missing'], false],
   ['an `up` without a last comparison forgets any', true, [], false],
 ])('%s', async (_, isWhole, found, isKept) => {
-  const { last, refresh } = setUp();
+  const { group, last, refresh } = setUp();
   await refresh(async () => reportOf(...found));
-  await last.during('main', isWhole, async () => ({ report: null }));
-  expect(last.of('main') !== null).toBe(isKept);
+  await last.during(group, isWhole ? 'all' : { roles: [], databases: [] }, async () => ({
+    report: null,
+  }));
+  expect(last.of(group) !== null).toBe(isKept);
+});
+
+test('a result covers a new declaration only when that has been applied', async () => {
+  const added = (group: GroupSpec, name: string) =>
+    ({ ...group, databases: [...group.databases!, { name }] }) as GroupSpec;
+  const outcomes = {
+    applied: async () => ({ report: null }),
+    waiting: async () => ({ report: null, waiting: ['a primary'] }),
+    failed: () => Promise.reject(new Error('no room')),
+  };
+  const known: Record<string, boolean> = {};
+  for (const [name, work] of Object.entries(outcomes))
+    for (const hasSkipped of [false, true]) {
+      const { group, last, refresh } = setUp();
+      await refresh(async () => reportOf());
+      const next = added(hasSkipped ? added(group, 'skipped') : group, 'x');
+      expect(last.of(next)).toBeNull();
+      const part = { roles: [], databases: next.databases!.slice(-1) };
+      await last.during(next, part, work).catch(() => null);
+      if (last.of(next) !== null) known[name] = hasSkipped;
+    }
+  expect(known).toEqual({ applied: false });
 });

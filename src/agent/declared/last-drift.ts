@@ -4,6 +4,7 @@
  */
 import type { StateStore } from '../../consensus/store.ts';
 import {
+  type Declared,
   declaredIn,
   type DeclaredReport,
   nodesOf,
@@ -13,6 +14,7 @@ import {
 import type { GroupSpec } from '../../model/spec.ts';
 import { CLOCK } from '../../system/clock.ts';
 import { toReport } from '../../system/errors.ts';
+import { same } from '../../system/same.ts';
 
 /** With these pauses, comparing takes about a hundredth of a processor. */
 const LEAST_PAUSE_MS = 30_000;
@@ -27,7 +29,22 @@ function pauseOf(group: GroupSpec): number {
   return Math.max(LEAST_PAUSE_MS, sessions * MS_PER_DATABASE + roles.length * MS_PER_ROLE);
 }
 
+/** What a comparison covers, without the roles and databases of `part`. */
+function subjectOf(group: GroupSpec, part: Declared = { roles: [], databases: [] }): unknown {
+  const without = (all: { name: string }[], some: { name: string }[]): unknown => {
+    const names = new Set(some.map(({ name }) => name));
+    return all.filter(({ name }) => !names.has(name));
+  };
+  const { roles, databases } = declaredIn(group);
+  return [without(roles, part.roles), without(databases, part.databases), nodesOf(group)];
+}
+
+export const declaresSame = (a: GroupSpec, b: GroupSpec): boolean =>
+  a === b || same(subjectOf(a), subjectOf(b));
+
 interface Entry {
+  /** The declarations that were compared. The result says nothing about others. */
+  group: GroupSpec;
   report: DeclaredReport;
   /** Of Raft. In another term, another agent may have repaired the drift. */
   term: number;
@@ -52,7 +69,7 @@ export class LastDrift {
   }
 
   /** Null if nothing is known. The report has no statements. */
-  of(group: string): { report: DeclaredReport; ageMs: number; hasFailed: boolean } | null {
+  of(group: GroupSpec): { report: DeclaredReport; ageMs: number; hasFailed: boolean } | null {
     const entry = this.#entryOf(group);
     if (entry === null) return null;
     const { report, began, hasFailed } = entry;
@@ -67,7 +84,7 @@ export class LastDrift {
     const { name } = group;
     if (!this.#running.has(name) && this.#isDue(group)) {
       const abort = new AbortController();
-      const done = this.note(name, () => compare(abort.signal)).then(() => {
+      const done = this.note(group, () => compare(abort.signal)).then(() => {
         if (!abort.signal.aborted) this.#running.delete(name);
       });
       this.#running.set(name, { abort, done });
@@ -76,44 +93,57 @@ export class LastDrift {
   }
 
   /** Runs a comparison with the declarations in force, and keeps its result. It never throws. */
-  async note(group: string, compare: () => Promise<DeclaredReport>): Promise<DeclaredReport> {
+  async note(group: GroupSpec, compare: () => Promise<DeclaredReport>): Promise<DeclaredReport> {
     const [began, term, changes] = [this.#now(), this.#term(), this.#changes];
     let hasFailed = false;
     const report = await compare().catch((error: unknown) => {
       hasFailed = true;
-      return notChecked(group, toReport(error).message);
+      return notChecked(group.name, toReport(error).message);
     });
     const isNewest = began >= (this.#entryOf(group)?.began ?? -Infinity);
-    if (isNewest && changes === this.#changes && !this.#changing.has(group))
-      this.#keep(group, { report, term, began, hasFailed });
+    if (isNewest && changes === this.#changes && !this.#changing.has(group.name))
+      this.#keep({ group, report, term, began, hasFailed });
     return report;
   }
 
   /**
    * Runs `work`, which changes the group's servers, and no comparison beside it.
    * Whatever the last comparison has found may be repaired afterwards, and is forgotten.
-   * @param isWhole whether `work` covers all declarations, so that its `report` is the new result
+   * @param part what `work` applies. With `all`, its `report` is the new result.
    */
-  async during<T extends { report: DeclaredReport | null }>(
-    group: string,
-    isWhole: boolean,
+  async during<T extends { report: DeclaredReport | null; waiting?: string[] }>(
+    group: GroupSpec,
+    part: Declared | 'all',
     work: () => Promise<T>,
   ): Promise<T> {
     const [began, term] = [this.#now(), this.#term()];
-    this.#changing.add(group);
+    this.#changing.add(group.name);
     this.stop();
-    let report: DeclaredReport | null = null;
+    let outcome: T | undefined;
     try {
-      const outcome = await work();
-      ({ report } = outcome);
-      return outcome;
+      return (outcome = await work());
     } finally {
-      this.#changing.delete(group);
+      this.#changing.delete(group.name);
       this.stop();
-      const { drift = [], warnings = [] } = this.#entryOf(group)?.report ?? {};
-      if (isWhole || drift.length + warnings.length > 0) this.#entries.delete(group);
-      if (isWhole && report !== null) this.#keep(group, { report, term, began, hasFailed: false });
+      const last = this.#entries.get(group.name);
+      this.forget(group.name);
+      if (part === 'all') {
+        const report = outcome?.report ?? null;
+        if (report !== null) this.#keep({ group, report, term, began, hasFailed: false });
+      } else if (
+        outcome !== undefined &&
+        outcome.waiting === undefined &&
+        last?.report.drift.length === 0 &&
+        last.report.warnings.length === 0 &&
+        same(subjectOf(last.group, part), subjectOf(group, part))
+      )
+        this.#entries.set(group.name, { ...last, group });
     }
+  }
+
+  /** Makes the next comparison due. */
+  forget(group: string): void {
+    this.#entries.delete(group);
   }
 
   /** Ends the comparisons that refresh() has begun, and discards the results of all that run. */
@@ -123,19 +153,22 @@ export class LastDrift {
     this.#running.clear();
   }
 
-  #keep(group: string, entry: Omit<Entry, 'ended'>): void {
+  #keep(entry: Omit<Entry, 'ended'>): void {
     const report = { ...withUnapplied(entry.report), statements: [] };
-    this.#entries.set(group, { ...entry, report, ended: this.#now() });
+    this.#entries.set(entry.group.name, { ...entry, report, ended: this.#now() });
   }
 
-  #entryOf(group: string): Entry | null {
-    const entry = this.#entries.get(group);
-    return entry?.term === this.#term() ? entry : null;
+  #entryOf(group: GroupSpec): Entry | null {
+    const entry = this.#entries.get(group.name);
+    if (entry?.term !== this.#term() || !declaresSame(entry.group, group)) return null;
+    // The next call then finds the same object, and compares nothing.
+    entry.group = group;
+    return entry;
   }
 
   #isDue(group: GroupSpec): boolean {
     if (this.#changing.has(group.name)) return false;
-    const entry = this.#entryOf(group.name);
+    const entry = this.#entryOf(group);
     if (entry === null) return true;
     const { began, ended, hasFailed } = entry;
     const retryMs = hasFailed ? RETRY_FACTOR * (ended - began) : Infinity;
