@@ -1,8 +1,5 @@
-import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { afterAll, expect, test } from 'vitest';
-import { temporaryFolder } from '../system/testing/fixtures.ts';
-import { countFiles, isSyncfsSafe } from './sync-method.ts';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { isSyncfsSafe, prefersSyncfs } from './sync-method.ts';
 
 test.each([
   ['5.8.0', ['ext4', 'xfs', 'btrfs'], true],
@@ -16,15 +13,18 @@ test.each([
   expect(isSyncfsSafe(kernel, types)).toBe(isSafe);
 });
 
-const home = temporaryFolder(afterAll);
-
-test('the count covers databases and linked tablespaces, and stops at its limit', async () => {
-  for (const folder of ['base/1', 'base/2', 'space/PG_18/3']) {
-    mkdirSync(join(home, folder), { recursive: true });
-    for (let file = 0; file < 10; file += 1) writeFileSync(join(home, folder, `${file}`), '');
+test('a disk that hangs holds up only the first caller, and is asked once', async () => {
+  const hanging = vi.fn<(dataDir: string) => Promise<boolean>>(
+    () => new Promise<boolean>(() => {}),
+  );
+  expect(await prefersSyncfs('/hangs', hanging)).toBe(false);
+  vi.useFakeTimers({ toFake: ['performance', 'setTimeout'] });
+  onTestFinished(() => void vi.useRealTimers());
+  expect(await prefersSyncfs('/hangs-later', async () => true)).toBe(true);
+  for (let turn = 0; turn < 2; turn += 1) {
+    vi.advanceTimersByTime(60_000);
+    expect(await prefersSyncfs('/hangs', hanging)).toBe(false);
+    expect(await prefersSyncfs('/hangs-later', hanging)).toBe(true);
   }
-  symlinkSync(join(home, 'space'), join(home, 'link'));
-  const folders = [join(home, 'base'), join(home, 'link')];
-  expect(await countFiles(folders, 100)).toBe(34);
-  expect(await countFiles(folders, 15)).toBe(15);
+  expect(hanging.mock.calls).toEqual([['/hangs'], ['/hangs-later']]);
 });

@@ -5,12 +5,14 @@
  */
 import { release } from 'node:os';
 import { join } from 'node:path';
-import { opendir, readdir } from '../system/paths/fs.ts';
+import { readdir } from '../system/paths/fs.ts';
 import { fileSystemOf } from '../system/filesystem.ts';
+import { sleep } from '../system/lifecycle.ts';
+import { hasManyFiles } from '../system/many-files.ts';
 
-/** About fifteen empty databases. With fewer, the default takes seconds at most. */
-const MANY_FILES = 5_000;
 const RECOUNT_MS = 10_000;
+/** How long a caller waits for the first answer. The disk of a tablespace may hang. */
+const FIRST_ANSWER_MS = 1_000;
 
 /** On others, such as FUSE, syncfs(2) may flush nothing. */
 const FILE_SYSTEMS: ReadonlySet<string> = new Set(['ext4', 'xfs', 'btrfs']);
@@ -25,39 +27,49 @@ export function isSyncfsSafe(kernel: string, types: readonly string[]): boolean 
   return (major > 5 || (major === 5 && minor >= 8)) && types.every((one) => FILE_SYSTEMS.has(one));
 }
 
-/** Counts the entries below the folders, but stops at `limit`. */
-export async function countFiles(folders: readonly string[], limit: number): Promise<number> {
-  const pending = [...folders];
-  let count = 0;
-  for (let folder; (folder = pending.pop()) !== undefined;)
-    for await (const entry of await opendir(folder, { bufferSize: 512 })) {
-      if ((count += 1) === limit) return count;
-      if (entry.isDirectory()) pending.push(join(folder, entry.name));
-    }
-  return count;
-}
-
 async function examine(dataDir: string): Promise<boolean> {
   const links = join(dataDir, 'pg_tblspc');
   const folders = [join(dataDir, 'base'), ...(await readdir(links)).map((one) => join(links, one))];
-  const types = await Promise.all([...folders, join(dataDir, 'pg_wal')].map(fileSystemOf));
-  return isSyncfsSafe(release(), types) && (await countFiles(folders, MANY_FILES)) === MANY_FILES;
+  const types: string[] = [];
+  for (const folder of [...folders, join(dataDir, 'pg_wal')])
+    types.push(await fileSystemOf(folder));
+  return isSyncfsSafe(release(), types) && hasManyFiles(folders);
 }
 
-const examined = new Map<string, { until: number; prefers: boolean }>();
+interface Answer {
+  prefers: boolean;
+  /** Infinity while the data are being examined. */
+  until: number;
+  /** Resolves when `prefers` is known, or has taken too long. */
+  ready: Promise<unknown>;
+}
+
+const answers = new Map<string, Answer>();
 
 /**
  * Whether syncfs is safe and quicker for these data. The answer has to be in the configuration
- * before a crash, because the postmaster may recover without the agent.
+ * before a crash, because the postmaster may recover without the agent. It is renewed in the
+ * background.
  */
-export async function prefersSyncfs(dataDir: string): Promise<boolean> {
-  const now = performance.now();
-  const last = examined.get(dataDir);
-  if (last !== undefined && now < last.until) return last.prefers;
-  // The data may be missing, or a database may be dropped during the count.
-  const prefers = await examine(dataDir).catch(() => null);
-  if (prefers === null) return last?.prefers ?? false;
-  for (const [path, { until }] of examined) if (until + RECOUNT_MS < now) examined.delete(path);
-  examined.set(dataDir, { until: now + RECOUNT_MS, prefers });
-  return prefers;
+export async function prefersSyncfs(
+  dataDir: string,
+  look: typeof examine = examine,
+): Promise<boolean> {
+  const last = answers.get(dataDir);
+  if (last === undefined || performance.now() >= last.until) {
+    const ended = new AbortController();
+    const ready = last?.ready ?? sleep(FIRST_ANSWER_MS, ended.signal);
+    const answer: Answer = { prefers: last?.prefers ?? false, until: Infinity, ready };
+    answers.set(dataDir, answer);
+    void look(dataDir)
+      .then(
+        (prefers) => Object.assign(answer, { prefers, until: performance.now() + RECOUNT_MS }),
+        // There are no data, and the next ones need an answer of their own.
+        () => answers.delete(dataDir),
+      )
+      .finally(() => ended.abort());
+  }
+  const answer = answers.get(dataDir)!;
+  await answer.ready;
+  return answer.prefers;
 }

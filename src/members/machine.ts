@@ -23,6 +23,7 @@ import { findWatchdogs, startWatchdog } from '../engine/watchdog.ts';
 import type { SqlTarget } from '../engine/sql.ts';
 import type { Abandoned } from '../model/restore.ts';
 import type { Account } from '../system/account.ts';
+import { bulkIfLarge } from '../system/many-files.ts';
 import { activityOf, blockedChildOf } from '../system/activity.ts';
 import { findCgroup, openCgroup } from '../system/cgroup.ts';
 import { CLOCK } from '../system/clock.ts';
@@ -157,7 +158,11 @@ export const MACHINE = {
   ): Promise<DiskUsage | null> {
     if (!(await exists(folders.dataDir))) return null;
     const dataDir = await reach(folders.dataDir, account.user);
-    return account.run(diskUsageTask, { ...folders, dataDir }, { signal });
+    return account.run(
+      await bulkIfLarge(account, diskUsageTask, dataDir),
+      { ...folders, dataDir },
+      { signal },
+    );
   },
   /** The names in a folder, which may be missing. */
   list: (dir: string): Promise<readonly string[]> =>

@@ -15,6 +15,7 @@ import '../engine/pidfile.ts';
 import '../engine/preflight.ts';
 import '../engine/tablespaces.ts';
 import '../engine/unlogged.ts';
+import '../system/many-files.ts';
 import '../volume/shared/compact.ts';
 import '../volume/folder-tasks.ts';
 import '../volume/wal-disk/tasks.ts';

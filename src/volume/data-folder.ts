@@ -8,6 +8,7 @@ import { removeTree } from '../system/files.ts';
 import { basename, join } from 'node:path';
 import { chmod, lstat, mkdir, readdir, rm, rmdir, unlink } from '../system/paths/fs.ts';
 import type { Account } from '../system/account.ts';
+import { bulkIfLarge } from '../system/many-files.ts';
 import { exists, syncFolder } from '../system/durable.ts';
 import { reach } from '../system/reach.ts';
 import { isOwnEntry } from './exclusion.ts';
@@ -48,7 +49,10 @@ export async function deleteMemberFolder(dir: string, account: Account): Promise
       // An interrupted restore leaves folders that it has not given to PostgreSQL's account.
       else if (await isOwnWork(path)) await removeTree(path);
       else {
-        if (entry.name === DATA) await account.run(emptyData, { data: await dataIn(dir, account) });
+        if (entry.name === DATA) {
+          const data = await dataIn(dir, account);
+          await account.run(await bulkIfLarge(account, emptyData, data), { data });
+        }
         await rmdir(path);
       }
     }
