@@ -26,7 +26,13 @@ const specOf = (archives: Record<string, string | null>): ClusterSpec => {
 describe('archivedTo', () => {
   it.each<[string, Record<string, string | null>, string | undefined, string, string[]]>([
     ['the only group', { a: '/b' }, undefined, '/b', ['a']],
-    ['the only one that is archived', { a: null, b: 's3://x/y' }, undefined, 's3://x/y', ['b']],
+    [
+      'the only one that is archived',
+      { a: null, b: 's3://bucket/y' },
+      undefined,
+      's3://bucket/y',
+      ['b'],
+    ],
     ['the one place of several', { a: '/b', b: '/b' }, undefined, '/b', ['a', 'b']],
     ['the named group', { a: '/b', b: '/c' }, 'b', '/c', ['b']],
   ])('finds the repository of %s', (_what, archives, wanted, where, groups) => {

@@ -61,7 +61,7 @@ describe('`backup`', () => {
 describe('`backup` as a list', () => {
   const NEAR = '{ to: near, full: daily 02:30 }';
   const FAR =
-    '{ to: "s3://b/far", full: every 7d, incremental: every 1d, key_file: key, archive: { hosts: [h1] } }';
+    '{ to: "s3://bucket/far", full: every 7d, incremental: every 1d, key_file: key, archive: { hosts: [h1] } }';
   const changes = (before: string, after: string) =>
     diffSpecs(specOf(`backup: ${before}`), specOf(`backup: ${after}`)).filter(
       ({ kind }) => kind === 'group',
@@ -79,12 +79,12 @@ describe('`backup` as a list', () => {
         { archive: near.archive, backup: near.backup },
         {
           archive: {
-            to: 's3://b/far',
+            to: 's3://bucket/far',
             flushMs: 10_000,
             hosts: ['h1'],
             packing: { keyFile: '/etc/shop/key' },
           },
-          backup: { to: 's3://b/far', full: 'every 7d' },
+          backup: { to: 's3://bucket/far', full: 'every 7d' },
         },
       ],
     });
@@ -96,7 +96,8 @@ describe('`backup` as a list', () => {
     ['backup: [{ to: /a }, { full: daily 02:30 }]', 'names no repository'],
     ['backup: [{ to: /a }, { to: /b, ful: daily 02:30 }]', 'unknown key `ful`'],
     ['backup: [{ to: /a }, { to: /a/ }]', 'is listed twice'],
-    ['backup: [{ to: "s3://b/a/x" }, { to: "s3://b/a" }]', 'inside the other'],
+    ['backup: [{ to: "s3://bucket/a/x" }, { to: "s3://bucket/a" }]', 'inside the other'],
+    ['backup: { to: "s3://bk/a" }', 'the name of the bucket is not valid'],
     ['backup: [{ to: /a }, { to: "ftp://b" }]', 'neither a folder nor'],
     ['backup: [{ to: /a }, { to: /b, incremental: every 1d }]', 'without a schedule for full'],
     ['backup: [{ to: /a }, { to: /b, archive: { hosts: [h2] } }]', 'no member on host `h2`'],

@@ -3,6 +3,7 @@ import { relative } from 'node:path';
 import { inValue, valueAt, type Problems } from './problem.ts';
 import type { GroupInput } from './check-input.ts';
 import { OBJECT_STORE, suggest } from './words.ts';
+import { BUCKET_NAME } from '../model/backups.ts';
 import type { ArchiveSettings } from '../model/spec.ts';
 
 export function* checkArchives(input: GroupInput): Problems {
@@ -27,12 +28,15 @@ function* checkArchive(
   const members = Object.values(group.members);
 
   if (OBJECT_STORE.test(to)) {
-    if (!/^s3:\/\/[^/]+/i.test(to))
+    const bucket = /^s3:\/\/([^/]+)/i.exec(to)?.[1];
+    if (bucket === undefined)
       yield inValue(
         [...owner, 'to'],
         `${to} is neither a folder nor an s3:// URL`,
         'a folder, or `s3://BUCKET/PREFIX`',
       );
+    else if (!BUCKET_NAME.pattern.test(bucket))
+      yield inValue([...owner, 'to'], 'the name of the bucket is not valid', BUCKET_NAME.rule);
   } else {
     // An archive must survive the loss of the data that it protects.
     const volume = Object.values(spec.volumes).find(

@@ -66,3 +66,9 @@ export type BackupSurvey = Pick<
 >;
 
 export type BackupTask = 'backup' | 'test' | 'prune' | 'look';
+
+/** What Amazon S3 allows. */
+export const BUCKET_NAME = {
+  pattern: /^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/,
+  rule: '3 to 63 lower case letters, digits, - and .',
+};

@@ -6,6 +6,7 @@
  */
 import { dirname, resolve } from 'node:path';
 import { parse } from 'yaml';
+import { BUCKET_NAME } from '../../model/backups.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { readAuthorities } from './authorities.ts';
 import {
@@ -140,13 +141,13 @@ function parseWhere(where: string): { bucket: string; prefix: string } {
   const bucket = match?.[1] ?? '';
   const prefix = (match?.[2] ?? '').replace(/\/+$/, '');
   const sound =
-    /^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(bucket) &&
+    BUCKET_NAME.pattern.test(bucket) &&
     (prefix === '' ||
       (/^[\w!*'(). /-]+$/.test(prefix) &&
         prefix.split('/').every((part) => part !== '' && part !== '.' && part !== '..')));
   if (!sound)
     throw new PgorbitError('usage', `${JSON.stringify(where)} names no S3 store`, {
-      hint: 'write s3://BUCKET or s3://BUCKET/PREFIX; a bucket has lower case letters, digits, - and ., and the address must not contain keys or passwords',
+      hint: `write s3://BUCKET or s3://BUCKET/PREFIX; a bucket has ${BUCKET_NAME.rule}, and the address must not contain keys or passwords`,
     });
   return { bucket, prefix };
 }
