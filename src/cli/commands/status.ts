@@ -7,8 +7,9 @@ import { PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { Define } from '../command.ts';
 import type { Context } from '../context.ts';
-import { describeDrift, readDrift } from '../../control/observe/declared.ts';
+import { readDrift } from '../../control/observe/declared.ts';
 import { redraw } from '../terminal.ts';
+import { renderDrift } from '../print/drift.ts';
 import { renderStatus } from '../print/status.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import { type DatanodeLoad, measureDatanodes } from '../../control/shards/load.ts';
@@ -46,11 +47,7 @@ export const define: Define = (command) => {
       const { text, document } = await look(context, cluster);
       context.out.text(text);
       const { drift, ageMs } = await readDrift(context, cluster, document, true);
-      const age = ageMs === undefined ? '' : `, as compared ${Math.round(ageMs / 1000)} s ago`;
-      if (drift.length > 0)
-        context.out.text(
-          `\nRoles and databases${age}:\n${drift.map((one) => `  ${describeDrift(one)}\n`).join('')}`,
-        );
+      context.out.text(renderDrift(drift, ageMs));
       context.out.document({
         ...document,
         ...(drift.length > 0 && { drift }),
