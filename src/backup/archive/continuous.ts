@@ -130,8 +130,8 @@ class Continuous {
   #store: Store | null = null;
   /** The furthest position that this process knows to be stored. */
   #stored: WalPoint = { timeline: 0, lsn: 0n };
-  /** Whether the store has refused WAL, and has taken none since. A new connection proves nothing. */
-  #isRefused = false;
+  /** Whether the store has yet to take WAL after a refusal or a start. A connection proves nothing. */
+  #isUnproven = false;
   readonly #archive: OpenArchive<Held>;
 
   constructor(options: ContinuousOptions) {
@@ -178,12 +178,14 @@ class Continuous {
         first: ({ systemIdentifier }) => this.#firstWal(systemIdentifier),
         wanted: () => newestBackupEnd(this.#archive.system!),
         check: () => this.#archive.held?.check(),
-        onStreaming: (from) => {
+        onStreaming: (from, hasBacklog) => {
           streamed = true;
+          // The previous archiver may have left the backlog because the store refuses it.
+          if (hasBacklog && this.#stored.timeline === 0) this.#isUnproven = true;
           this.#streams(source.member, from);
         },
         onPoint: (point) => this.#archive.notePoint(point),
-        onRefused: () => void (this.#isRefused = true),
+        onRefused: () => void (this.#isUnproven = true),
         onFlushed: (writer, sourceEnd) => this.#flushed(writer, sourceEnd, streamed),
       });
     } catch (error) {
@@ -226,7 +228,7 @@ class Continuous {
   #streams(source: string, from: WalPoint): void {
     const gap = this.#gapDetector.found(from);
     if (isAfter(from, this.#stored)) this.#stored = from;
-    this.#tell({ source, timeline: from.timeline, ...(!this.#isRefused && STREAMING) });
+    this.#tell({ source, timeline: from.timeline, ...(!this.#isUnproven && STREAMING) });
     if (gap === null) return;
     const told = {
       timeline: gap.from.timeline,
@@ -243,8 +245,8 @@ class Continuous {
     if (!streamed) return;
     const hasGrown = isAfter({ timeline, lsn: flushed }, this.#stored);
     if (hasGrown) this.#stored = { timeline, lsn: flushed };
-    const isMended = this.#isRefused && (hasGrown || flushed >= sourceEnd);
-    if (isMended) this.#isRefused = false;
+    const isMended = this.#isUnproven && (hasGrown || flushed >= sourceEnd);
+    if (isMended) this.#isUnproven = false;
     this.#tell({
       timeline,
       lsn: formatLsn(flushed),

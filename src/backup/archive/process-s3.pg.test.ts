@@ -91,8 +91,17 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version)
     expect((await server.value(kept)) <= after(2)).toBe(true);
     expect(await system!.archived()).not.toContain(after(3));
 
-    s3.fault = () => null;
+    // A successor does not claim to archive before the store has taken a part of the backlog.
     config = { ...config, epoch: 3 };
+    running = await started();
+    const connected = await archivedBy(running, server, ({ lsn }) => lsn !== null);
+    expect(connected.state).not.toBe('streaming');
+    const stuck = adoptArchiver(running)!;
+    process.kill(stuck.id.pid, 'SIGKILL');
+    await stuck.exited;
+
+    s3.fault = () => null;
+    config = { ...config, epoch: 4 };
     running = await started();
     expect(await archivedBy(running, server)).toMatchObject({ error: null, gap: null });
     for (const count of [1, 2, 3, 4, 5])
@@ -117,7 +126,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version)
     await server.value('select pg_promote()');
     s3.fault = ({ method, key }) =>
       method === 'PUT' && key.endsWith(`wal/${held}`) ? { kind: 'silence' } : null;
-    config = { ...config, epoch: 4 };
+    config = { ...config, epoch: 5 };
     running = await started();
     // The WAL sender has sent all of the old timeline, and waits for the next command.
     while (!s3.keys().some((key) => key.endsWith(`pending/${held}`))) await sleep(20);
@@ -128,7 +137,7 @@ describe.each(suiteVersions(18))('an archiver of PostgreSQL %i to S3', (version)
 
     await kill();
     s3.fault = () => null;
-    config = { ...config, epoch: 5 };
+    config = { ...config, epoch: 6 };
     running = await started();
     expect(await archivedBy(running, server)).toMatchObject({ timeline: 2, gap: null });
     expect(await checkSegment(system!, held)).toBe(null);

@@ -48,8 +48,11 @@ export interface SessionOptions {
    * ends, whichever is later. `now`: at the server's current position.
    */
   start?: 'archive' | 'backup' | 'now';
-  /** Called with the start position when WAL first arrives, or at once if none is outstanding. */
-  onStreaming: (from: WalPoint) => void;
+  /**
+   * Called with the start position when WAL first arrives, or at once if none is outstanding.
+   * `hasBacklog` is true if at least one complete segment is outstanding.
+   */
+  onStreaming: (from: WalPoint, hasBacklog: boolean) => void;
   /** `sourceEnd` is the last known end of the server's flushed WAL. */
   onFlushed: (writer: ArchiveWriter, sourceEnd: Lsn) => void;
   onPoint: (point: RestorePoint) => void;
@@ -232,7 +235,7 @@ async function streamTimeline(
   // called until the first WAL arrives.
   let told = false;
   const streams = (): void => {
-    if (!told) options.onStreaming(from);
+    if (!told) options.onStreaming(from, position - from.lsn > BigInt(writer.segmentSize));
     told = true;
   };
   const points = new PointFinder(writer.segmentSize);
