@@ -1,7 +1,9 @@
 /** Reads the space of a file system, and waits for it. */
-import { dirname } from 'node:path';
+import { dirname, join } from 'node:path';
 import { errnoOf, isFull } from './errors.ts';
-import { open, stat, statfs } from './paths/fs.ts';
+import { fileSystemOf } from './filesystem.ts';
+import { listMounts } from './mounts.ts';
+import { open, realpath, stat, statfs } from './paths/fs.ts';
 import { bootId } from './proc.ts';
 import { sleep } from './lifecycle.ts';
 
@@ -18,13 +20,24 @@ export async function diskSpace(path: string): Promise<{ freeBytes: number; tota
   }
 }
 
+/** Each subvolume of btrfs has a device number of its own, but all have that of their mount. */
+async function fileSystemNumber(path: string): Promise<string> {
+  const { dev } = await stat(path);
+  if ((await fileSystemOf(path)) !== 'btrfs') return String(dev);
+  const real = `${await realpath(path)}/`;
+  const above = (await listMounts()).filter(({ mountPoint }) =>
+    real.startsWith(join(mountPoint, '/')),
+  );
+  const nearest = above.toSorted((a, b) => a.mountPoint.length - b.mountPoint.length).at(-1);
+  return nearest?.fs === 'btrfs' ? nearest.device : String(dev);
+}
+
 /** Like diskSpace(), with an `id` that two paths share only if they are on one file system. */
 export async function measureDisk(
   path: string,
 ): Promise<{ id: string; freeBytes: number; totalBytes: number }> {
   try {
-    const { dev } = await stat(path);
-    return { id: `${bootId()}/${dev}`, ...(await diskSpace(path)) };
+    return { id: `${bootId()}/${await fileSystemNumber(path)}`, ...(await diskSpace(path)) };
   } catch (error) {
     if (errnoOf(error) !== 'ENOENT' || dirname(path) === path) throw error;
     return measureDisk(dirname(path));

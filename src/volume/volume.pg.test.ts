@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { cloneFiles } from './clone-files.ts';
 import { run } from './command.ts';
+import { measureDisk } from '../system/disk-space.ts';
 import { btrfsDataBytes, foldersBeside, itemize } from './itemize.ts';
 import { readMarker } from './marker.ts';
 import { planClone } from './plan-clone.ts';
@@ -117,6 +118,15 @@ describe.skipIf(why !== null)(
           shared: after.shared,
           members: after.members,
         });
+      });
+
+      test('members count as being on one disk, also as subvolumes', async () => {
+        const dir = dirOf('measured');
+        await volume.createMember(dir);
+        onTestFinished(() => volume.removeMember(dir));
+        const { id } = await measureDisk(dir);
+        expect((await measureDisk(volume.path)).id).toBe(id);
+        expect((await measureDisk('/')).id).not.toBe(id);
       });
 
       test('the space in use is explained, also what only btrfs still keeps', async () => {
