@@ -58,6 +58,8 @@ export class ArchiverRunner {
   });
   #status: ArchiverStatus | null = null;
   #error: ErrorReport | null = null;
+  /** The last status with an error. A restart mends nothing, so it counts until WAL is archived. */
+  #failed: ArchiverStatus | null = null;
   /** Whether the group is archived elsewhere, and nothing of its archiver is left here. */
   #gone = false;
 
@@ -86,13 +88,14 @@ export class ArchiverRunner {
   report(): ArchiveReport | null {
     if (this.#gone) return null;
     const { group, index, host } = this.#options;
+    const epoch = this.#wanted?.epoch ?? 0;
     const report = reportOf({
       group,
       host,
-      epoch: this.#wanted?.epoch ?? 0,
+      epoch,
       pid: this.#own.process?.id.pid ?? null,
       status: this.#status,
-      error: this.#error,
+      error: this.#error ?? (this.#failed?.epoch === epoch ? this.#failed.error : null),
       now: Date.now(),
     });
     return index ? { ...report, index } : report;
@@ -126,6 +129,8 @@ export class ArchiverRunner {
     const wanted = this.#wanted && { ...this.#wanted, overtakes: mayOvertake() };
     this.#adopt();
     this.#status = await readStatus(dir);
+    if (this.#status !== null && this.#status.state !== 'starting')
+      this.#failed = this.#status.error === null ? null : this.#status;
     if (wanted === undefined) return;
     const step =
       this.#own.process?.outdated === true
