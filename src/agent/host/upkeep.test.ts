@@ -52,3 +52,21 @@ test.each([
   }
   expect(warnings).toEqual(expected);
 });
+
+test('hundreds of databases without views cause only a few warnings', async () => {
+  const databases = Array.from({ length: 300 }, (_, oid) => ({ oid, name: `t${oid}`, open: true }));
+  const refuse = async () => Promise.reject(new Error('connection refused'));
+  const member = {
+    orders: { goal: { kind: 'primary' }, record: { incarnation: 1 }, spec: {} },
+    observation: { inRecovery: false },
+    environment: { secrets: {} },
+    sql: () => ({ query: async () => databases }),
+    connections: { toSelf: () => ({ query: refuse, close: async () => {} }) },
+    tell: vi.fn<(event: { message: string }) => void>(),
+  };
+  const upkeep = showViews({ member } as unknown as MemberRunner, () => []);
+  await upkeep();
+  await upkeep();
+  expect(member.tell).toHaveBeenCalledTimes(5);
+  expect(member.tell.mock.lastCall![0].message).toContain('refused; 295 more databases');
+});

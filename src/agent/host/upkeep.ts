@@ -26,6 +26,8 @@ export type Upkeep = () => Promise<void>;
 const REHEARSAL_MS = 1_000;
 /** The installation of the views gives way to clients' locks, which is reported only if it lasts. */
 const LOCKED_WARNING_MS = 60_000;
+/** A cause that concerns hundreds of databases must not push all other events out. */
+const MOST_WARNINGS = 5;
 
 /**
  * Creates the pgorbit views. Only the primary does this: the other members get them through its
@@ -57,14 +59,18 @@ export function showViews({ member }: MemberRunner, agents: () => readonly HostR
         .filter(({ error }) => isLockConflict(error))
         .map(({ database }) => [database, lockedSince.get(database) ?? now]),
     );
-    for (const { database, error } of failures) {
+    const news = failures.filter(({ database }) => {
       const isRecent = now - (lockedSince.get(database) ?? -Infinity) < LOCKED_WARNING_MS;
-      if (isRecent || told.has(database)) continue;
+      return !isRecent && !told.has(database);
+    });
+    for (const [i, { database, error }] of news.entries()) {
       told.add(database);
+      if (i >= MOST_WARNINGS) continue;
+      const rest = i === MOST_WARNINGS - 1 ? news.length - MOST_WARNINGS : 0;
       member.tell({
         level: 'warning',
         kind: 'views',
-        message: `database ${database} has no pgorbit views: ${toReport(error).message}`,
+        message: `database ${database} has no pgorbit views: ${toReport(error).message}${rest > 0 ? `; ${rest} more databases have none either` : ''}`,
       });
     }
   };
