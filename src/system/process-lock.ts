@@ -25,7 +25,7 @@ import {
 } from './paths/fs.ts';
 import { TEMPORARY } from './durable.ts';
 import { folderKey, identify, isAlive, type ProcessId } from './proc.ts';
-import { errnoOf, PgorbitError } from './errors.ts';
+import { errnoOf, isFull, PgorbitError } from './errors.ts';
 import { sleep } from './lifecycle.ts';
 import { withReserve } from './reserve.ts';
 
@@ -45,6 +45,8 @@ export interface LockOptions<Details> {
   details: Details;
   /** If given, the folder is created with this mode if necessary. */
   mode?: number;
+  /** Whether the lock is held without the owner's file if the disk has no room for that. */
+  mayLackFile?: boolean;
   /** Creates the error that is thrown if another process owns the folder. */
   refusal: (owner: Owner<Details>) => PgorbitError;
 }
@@ -83,8 +85,9 @@ export function ownerOf<Details>(dir: string, file: string): Owner<Details> | nu
  */
 export async function lockFolder<Details extends object>(
   dir: string,
-  { file, details, mode, refusal }: LockOptions<Details>,
+  options: LockOptions<Details>,
 ): Promise<ProcessLock<Details>> {
+  const { file, mode, refusal } = options;
   const deadline = performance.now() + NAMED_WITHIN_MS;
   for (;;) {
     if (mode !== undefined) await mkdir(dir, { recursive: true, mode });
@@ -93,7 +96,7 @@ export async function lockFolder<Details extends object>(
       // The owner that the file names counts even if it holds no flock.
       const owner = ownerOf<Details>(dir, file);
       if (owner !== null) throw refusal(owner);
-      if (fd !== null) return await hold(dir, fd, file, details);
+      if (fd !== null) return await hold(dir, fd, options);
     } catch (error) {
       if (fd !== null) closeSync(fd);
       throw error;
@@ -122,8 +125,7 @@ export const alreadyRuns =
 async function hold<Details extends object>(
   dir: string,
   fd: number,
-  file: string,
-  details: Details,
+  { file, details, mayLackFile = false }: LockOptions<Details>,
 ): Promise<ProcessLock<Details>> {
   const self = identify(process.pid);
   if (self === null)
@@ -139,7 +141,9 @@ async function hold<Details extends object>(
     await rename(aside, path);
   };
   const publish = (now: Details): Promise<void> => withReserve(dir, () => write(now), 'vital');
-  await publish(details);
+  await publish(details).catch((error: unknown) => {
+    if (!mayLackFile || !isFull(error)) throw error;
+  });
   let held = true;
   return {
     publish,

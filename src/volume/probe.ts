@@ -93,6 +93,8 @@ async function probe(path: string, wanted: DriverName | 'auto'): Promise<Choice>
       const btrfs = wanted === 'copy' ? null : await probeBtrfs(held, fileSystem);
       return decideDriver(path, wanted, { fileSystem, btrfs, reflink });
     });
+  } catch (error) {
+    throw isFull(error) ? unwritable(path, error) : error;
   } finally {
     await rm(folder, { recursive: true, force: true });
   }
@@ -107,7 +109,7 @@ async function probeReflink(folder: string): Promise<string | null> {
     await copyFile(from, to, constants.COPYFILE_FICLONE_FORCE);
     return (await readFile(to)).equals(bytes) ? null : 'a cloned file came out different';
   } catch (error) {
-    if (isFull(error)) throw unwritable(folder, error);
+    if (isFull(error)) throw error;
     return 'a file cannot be cloned there';
   } finally {
     for (const file of [from, to]) await rm(file, { force: true });

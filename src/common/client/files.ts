@@ -46,7 +46,7 @@ export function writeError(file: string, cause: unknown): unknown {
   const code = errnoOf(cause);
   if (code === 'ENOSPC' || code === 'EDQUOT')
     return new PgorbitError('volume-full', `there is no room left to write ${file}`, {
-      hint: `see \`df ${dirname(file)}\``,
+      hint: `see \`df ${dirname(file)}\`, and \`df -i\` for the number of files`,
       cause,
     });
   if (code === 'EACCES' || code === 'EPERM' || code === 'EROFS')

@@ -36,7 +36,7 @@ import {
 } from './restoring.ts';
 import type { StoredBackup } from '../../jobs/stored.ts';
 import { awaitTransactions } from '../shards/restore.ts';
-import { PgorbitError, hasCode } from '../../system/errors.ts';
+import { PgorbitError, hasCode, toReport } from '../../system/errors.ts';
 import type { Marker } from '../../contract/member-files.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 import type { TimelineHistory } from '../../wal/history.ts';
@@ -234,7 +234,11 @@ export async function restoreInto(
     // The cleanup must run to its end even if the caller has interrupted the restore.
     const cleanup = { ...control, signal: new AbortController().signal };
     if (await isHalfRestored(home, cluster)) {
-      await clearHalfRestored(cleanup, cluster);
+      await clearHalfRestored(cleanup, cluster).catch((failure: unknown) =>
+        progress.warn(
+          `the files of this restore remain: ${toReport(failure).message}; \`pgorbit destroy --cluster ${cluster}\` removes them`,
+        ),
+      );
       progress.background = undefined;
     } else await forgetRestoring(home, cluster);
     if (signal.aborted) throw new Interrupted();

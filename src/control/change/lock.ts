@@ -82,6 +82,7 @@ export async function withLock<T>(
     file: FILE,
     details: { command, since: new Date().toISOString() },
     mode: 0o755,
+    mayLackFile: command === 'destroy',
     refusal: (owner) =>
       new PgorbitError(
         'locked',

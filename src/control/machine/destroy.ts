@@ -16,7 +16,7 @@ import { exists, removeDurable } from '../../system/durable.ts';
 import { removeTree } from '../../system/files.ts';
 import { routersDir } from '../../members/router/runner.ts';
 import { feedFolder } from '../../topology/lines.ts';
-import { errnoOf, PgorbitError, toReport } from '../../system/errors.ts';
+import { errnoOf, hasCode, PgorbitError, toReport } from '../../system/errors.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { volumesOf } from '../../contract/volumes.ts';
 import { adminDir, clusterDir, enginesDir, hostDir, manifestFile } from '../../system/home.ts';
@@ -49,6 +49,13 @@ import { removeWalOf } from '../../volume/wal-disk/marks.ts';
 
 /** The checkpoint at shutdown can take minutes if there is much data to write. */
 const DEFAULT_TIMEOUT_MS = 300_000;
+
+const ifFull =
+  <T>(instead: () => T) =>
+  (error: unknown): T => {
+    if (!hasCode(error, 'volume-full')) throw error;
+    return instead();
+  };
 
 const destroyMarkFile = (home: string, cluster: string): string =>
   join(adminDir(home, cluster), 'destroying.json');
@@ -121,7 +128,12 @@ export async function destroyCluster(control: Control, cluster: string): Promise
   const spec = (await readApplied(home, cluster))?.spec ?? null;
   const made = await readMade(home, cluster);
   const kept: string[] = [];
-  await writeJson(destroyMarkFile(home, cluster), { since: new Date().toISOString() });
+  // A full disk is a reason to destroy a cluster, so the mark then waits until there is room.
+  const mark = (): Promise<void> =>
+    writeJson(destroyMarkFile(home, cluster), { since: new Date().toISOString() }).catch(
+      ifFull(() => undefined),
+    );
+  await mark();
   progress.step('stop members and agents');
   await stopCluster(control, file, spec, new Deadline(control, DEFAULT_TIMEOUT_MS), true);
   for (const host of await names(clusterDir(home, cluster)))
@@ -150,6 +162,7 @@ export async function destroyCluster(control: Control, cluster: string): Promise
     const dirs = await ownDirs(folder);
     if (dirs.length > 0) await clearMembers(dirname(folder), dirs, file, kept);
   }
+  await mark();
   if (spec !== null) await clearPlaces(home, file, spec);
   const user = await postgresOsUser();
   // Unmount the bind mounts for PostgreSQL's OS user before deleting their source folders.
@@ -204,7 +217,11 @@ async function clearMembers(
   file: ClusterFile,
   kept: string[],
 ): Promise<void> {
-  const volume = await openVolume(volumePath, 'auto', await postgresAccount());
+  const account = await postgresAccount();
+  // The choice of a driver needs room. That of plain copies can delete the folders of all drivers.
+  const volume = await openVolume(volumePath, 'auto', account).catch(
+    ifFull(() => openVolume(volumePath, 'copy', account)),
+  );
   for (const dir of dirs) {
     // A folder left by an interrupted clone or removal is deleted with its member's folder.
     const own = folderOfLeftover(dir) ?? dir;
