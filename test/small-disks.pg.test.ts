@@ -3,7 +3,7 @@
  * little room, and gets at most what its refusals ask for, so it runs with the least room that it
  * accepts. SEED chooses the data and the sizes, and ROUNDS says how many clusters of each layout run.
  */
-import { mkdirSync, statfsSync } from 'node:fs';
+import { existsSync, mkdirSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import type { MistakeList } from '../src/model/mistake.ts';
@@ -14,7 +14,7 @@ import { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf } from './support/connect.ts';
 import { ask, backUp, cluster, note, openCluster } from './support/in-place.ts';
 import { shardedManifest } from './support/manifest.ts';
-import { mustRun } from './support/program.ts';
+import { mustRun, runProgram } from './support/program.ts';
 
 const ROUNDS = Number(process.env['ROUNDS'] ?? 1);
 const MB = 2 ** 20;
@@ -238,6 +238,55 @@ groups:
       expect(stderr).toMatch(/the new copy does not fit: it needs \d+ MB on the disk of n2/);
       await ask("insert into notes (note) values ('served')");
       expect(await cluster.pids()).toEqual(pids);
+    });
+
+    test('declared databases get the least room, and a disk without inodes is cleared', async () => {
+      await openCluster();
+      onTestFinished(() => cluster.destroy());
+      const { firstPort, folder, home } = cluster;
+      const disk = await SmallDisk.at(home, cluster);
+      const manifest = (databases: string[]): string => `cluster: test
+engine: { version: 18 }
+hosts: { h1: { address: 127.0.0.1, port: ${firstPort} } }
+groups:
+  main:
+    storage: local
+    settings: { shared_buffers: 16MB }
+    databases: { ${databases.map((name) => `${name}: {}`).join(', ')} }
+    members:
+      n1: { role: primary, port: ${firstPort + 20} }
+      n2: { role: replica, port: ${firstPort + 21} }
+`;
+      await cluster.up(manifest(['t0']));
+      const file = join(folder, 'tenants.yaml');
+      writeFileSync(file, manifest(Array.from({ length: 21 }, (_, i) => `t${i}`)));
+      const count =
+        "select count(*) from pg_database where datname like 't_%' and not datistemplate";
+      const leave = async (free: number): Promise<void> => {
+        await disk.leave(free);
+        const reported = async (): Promise<number[]> =>
+          (await cluster.group()).members.map((one) => Math.abs(one.diskFreeBytes! / MB - free));
+        await expect
+          .poll(async () => Math.max(...(await reported())), { timeout: 60_000 })
+          .toBeLessThan(100);
+      };
+      await leave(300);
+      const { stderr } = await cluster.cli('up', file);
+      const needed = /creation of the databases does not fit: it needs (\d+) MB/.exec(stderr);
+      expect(needed, stderr).not.toBe(null);
+      expect(await ask(count)).toBe('1');
+      await leave(Number(needed![1]) + 100);
+      await cluster.must('up', file);
+      expect(await ask(count)).toBe('21');
+      await cluster.waitHealthy();
+
+      const { files, ffree } = statfsSync(home);
+      await mustRun('mount', ['-o', `remount,nr_inodes=${files - ffree + 200}`, home]);
+      mkdirSync(join(home, '.filler'));
+      await runProgram('sh', ['-c', 'seq 1000 | xargs touch'], { cwd: join(home, '.filler') });
+      expect(statfsSync(home).ffree).toBeLessThan(5);
+      await cluster.must('destroy', '--yes');
+      expect(existsSync(join(home, 'test'))).toBe(false);
     });
 
     test('the parts of a sharded cluster add up', async () => {

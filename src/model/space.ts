@@ -42,6 +42,7 @@ const SPARE = {
   undo: (bytes) => Math.min(bytes, GB) + 32 * MB,
   reclone: (bytes) => bytes / 10 + 64 * MB,
   rewind: () => 32 * MB,
+  databases: (bytes) => bytes / 10 + 32 * MB,
 } satisfies Record<string, (bytes: number, totalBytes: number) => number>;
 export type Work = keyof typeof SPARE;
 
@@ -107,6 +108,11 @@ export function makeRoom(first: string, { hasAside, otherwise }: Advice): string
     .join('; ');
 }
 
+const WORDS: Partial<Record<Work, string>> = {
+  reclone: 'new copy',
+  databases: 'creation of the databases',
+};
+
 export function refusalOf(shortage: Shortage, advice: Advice): Required<Refusal> {
   const { work, disk, neededBytes, freedBytes } = shortage;
   const parts: [bytes: number, what: string][] = [
@@ -122,7 +128,7 @@ export function refusalOf(shortage: Shortage, advice: Advice): Required<Refusal>
     shortage.growthBytes > 0 ? '; a backup that is closer to the target has less to replay' : '';
   return {
     code: 'volume-full',
-    message: `the ${work === 'reclone' ? 'new copy' : work} does not fit: it needs ${mb(neededBytes)} on ${disk.place}, where ${free} MB are free (${counted.join(', ')}${less})`,
+    message: `the ${WORDS[work] ?? work} does not fit: it needs ${mb(neededBytes)} on ${disk.place}, where ${free} MB are free (${counted.join(', ')}${less})`,
     hint: makeRoom(`free ${mb(neededBytes - free * MB)} there`, advice) + closer,
   };
 }

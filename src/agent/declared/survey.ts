@@ -19,6 +19,7 @@ import {
   NOTHING_APPLIED,
   withFiles,
 } from '../../model/declared.ts';
+import { disksInUse } from '../../model/space.ts';
 import type { ClusterSpec, GroupSpec, SecretsDocument } from '../../model/spec.ts';
 import { type ErrorReport, PgorbitError, toReport } from '../../system/errors.ts';
 import { whileLeading } from '../leading/while-leading.ts';
@@ -66,6 +67,9 @@ export async function surveyJob(
     .map((node) => ({
       group: node,
       server: exists(node) ? serverOf(agent, node, writerOf(status, node)) : null,
+      disks: (status.groups.find(({ name }) => name === node)?.members ?? [])
+        .filter(({ role }) => role !== 'logger')
+        .flatMap((member) => disksInUse(member) ?? []),
     }));
   const known = await knownOf(agent, group.name, files);
   return { home, cluster: config.cluster, nodes, all: declaredIn(group), declared, known };

@@ -4,9 +4,12 @@
  */
 import { NO_SERVER, readFacts } from '../../engine/declared/facts.ts';
 import { type Plan, planDeclared, type PlanInput, reportOf } from '../../engine/declared/plan.ts';
+import { named } from '../../engine/declared/step.ts';
 import type { SqlTarget } from '../../engine/sql.ts';
 import { type Declared, type DeclaredReport, withUnapplied } from '../../model/declared.ts';
+import type { MemberDisks } from '../../model/space.ts';
 import type { ErrorReport } from '../../system/errors.ts';
+import { lackOfRoom } from './room.ts';
 import { sessionsOn } from './servers.ts';
 
 /** What the cluster's state has of a group's roles and databases. */
@@ -16,7 +19,7 @@ export interface SurveyJob {
   home: string;
   cluster: string;
   /** The group itself, and then its datanodes. One that has yet to be created has no server. */
-  nodes: { group: string; server: SqlTarget | null }[];
+  nodes: { group: string; server: SqlTarget | null; disks: MemberDisks[] }[];
   /** All that the group declares. */
   all: Declared;
   /** The part of it that is compared. */
@@ -30,7 +33,15 @@ export async function survey({ nodes, all, declared, known }: SurveyJob): Promis
     group,
     facts: server === null ? NO_SERVER : await readFacts(sessionsOn(server), asked),
   }));
-  return planDeclared({ ...known, declared, nodes: await Promise.all(read) });
+  const found = await Promise.all(read);
+  const plan = planDeclared({ ...known, declared, nodes: found });
+  const creations = nodes.flatMap(({ server, disks }, i) => {
+    const missing = declared.databases.filter(
+      ({ name }) => !named(found[i]!.facts.databases, name),
+    );
+    return server === null ? [] : { server, disks, count: missing.length };
+  });
+  return { ...plan, obstacles: [...plan.obstacles, ...(await lackOfRoom(creations))] };
 }
 
 /** Statements can name every table, so the agent gets them only if somebody wants to see them. */
