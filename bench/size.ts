@@ -32,6 +32,7 @@ export const bench: Bench = {
           small: values[0],
           large: values[1],
           ratio: ratioOf(comparison),
+          failed: values.filter((value) => value === false).length,
         });
         if (goal !== undefined) goals.push({ part: name, measure, goal: goal.text, met: goal.met });
       }

@@ -240,4 +240,15 @@ export const SECTIONS: Record<string, Section> = {
       },
     ],
   },
+  size: {
+    command: 'size',
+    rounds: 1,
+    faults: ['failed'],
+    tables: [
+      {
+        by: { '': 'measure', sizes: 'sizes' },
+        cells: { small: of('small'), large: of('large'), ratio: of('ratio') },
+      },
+    ],
+  },
 };

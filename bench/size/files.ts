@@ -155,7 +155,7 @@ export const part: SizePart = async (context) => {
     const large = many.get(name)!;
     return [
       {
-        measure: `${name}: largest agent (MB)`,
+        measure: `files, ${name}: largest agent (MB)`,
         sizes,
         values: [small.agent, large.agent],
         goal: {
@@ -163,7 +163,11 @@ export const part: SizePart = async (context) => {
           met: large.agent <= SAME * small.agent,
         },
       },
-      { measure: `${name}: largest worker (MB)`, sizes, values: [small.worker, large.worker] },
+      {
+        measure: `files, ${name}: largest worker (MB)`,
+        sizes,
+        values: [small.worker, large.worker],
+      },
     ];
   });
 };

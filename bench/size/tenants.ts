@@ -4,6 +4,7 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { StatusDocument } from '../../src/model/api.ts';
 import { agentDir } from '../../src/system/home.ts';
+import { sleep } from '../../src/system/lifecycle.ts';
 import { TestCluster } from '../../test/support/cluster.ts';
 import { runAt } from '../../test/support/transfers.ts';
 import type { BenchContext } from '../lib/bench.ts';
@@ -14,6 +15,8 @@ import type { Comparison, SizePart } from './part.ts';
 
 const HOSTS = ['h1', 'h2', 'h3'];
 const STATUS_CALLS = 7;
+/** Longer than the pause between two rounds of an agent's upkeep. */
+const QUIET_MS = 7_000;
 
 const KINDS = [
   { kind: 'databases', full: 100, quick: 3 },
@@ -69,9 +72,14 @@ async function measure(cluster: TestCluster, kind: Kind, count: number): Promise
   await writeFile(file, manifestOf(cluster.firstPort, kind, count));
   const up = await cluster.start(['up', file, '--timeout', '1h'], { timeoutMs: undefined }).ended;
   if (up.code !== 0) throw new Error(`\`up\` has failed: ${up.stderr}`);
+  // The primary's agent visits each new database once, for its views.
+  let sessionsBefore = -1;
+  for (let now = await sessions(); now !== sessionsBefore; now = await sessions()) {
+    sessionsBefore = now;
+    await sleep(QUIET_MS);
+  }
   const upSeconds = spent(empty) - began;
   const costs: number[] = [];
-  const sessionsBefore = await sessions();
   for (let call = 0; call < STATUS_CALLS; call += 1) {
     const before = spent(empty);
     const status = await cluster.must<{ drift?: unknown; driftAgeMs?: number }>('status');
