@@ -10,7 +10,8 @@ import { DATABASES } from '../topologies.ts';
 import type { Place } from './protocol.ts';
 
 const TIMEOUT_MS = 30_000;
-const STATEMENT = 'select pg_sleep(1)';
+const STATEMENT_MS = 1_000;
+const STATEMENT = `select pg_sleep(${STATEMENT_MS / 1_000})`;
 /** A PgBouncer that is stuck may only show it in a database to which no client returns at once. */
 const RECONNECT_MS = [100, 2_000, 8_000, 600_000];
 
@@ -52,6 +53,9 @@ export async function silentDatabases(
   pgbouncers: readonly Place[],
   primary: string,
 ): Promise<string[]> {
+  // The statements of the clients that have left keep their backends until they end. Together with a
+  // new one for each database and host, those would be more than `max_connections`.
+  await sleep(STATEMENT_MS);
   const ask = async (place: Place): Promise<string[]> => {
     try {
       const client = await connectTo(place, { connectMs: TIMEOUT_MS, queryMs: TIMEOUT_MS });
