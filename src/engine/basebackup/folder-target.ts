@@ -6,10 +6,11 @@ import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { syncTree } from '../../system/files.ts';
 import { MANIFEST_FILE } from './manifest.ts';
 import type { BackupTarget, Tree } from './target.ts';
-import { TreeWriter } from './writer.ts';
+import { FolderQueue, TreeWriter } from './writer.ts';
 
 export class FolderTarget implements BackupTarget {
   readonly where: string;
+  readonly #folders = new FolderQueue();
 
   constructor(dir: string) {
     this.where = dir;
@@ -30,7 +31,7 @@ export class FolderTarget implements BackupTarget {
   }
 
   open(onWritten: () => void, onFailure: (error: unknown) => void): Tree {
-    return new TreeWriter(this.where, onWritten, onFailure);
+    return new TreeWriter(this.where, onWritten, onFailure, this.#folders);
   }
 
   sync(): Promise<void> {

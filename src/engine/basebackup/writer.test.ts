@@ -1,6 +1,7 @@
 import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, expect, it } from 'vitest';
+import { FolderTarget } from './folder-target.ts';
 import { TreeWriter } from './writer.ts';
 import { temporaryFolder, openFilesBelow } from '../../system/testing/fixtures.ts';
 
@@ -57,4 +58,20 @@ it('reports only the first failure, and closes every file', async () => {
   expect(failures).toHaveLength(1);
   expect(failures[0]).toMatchObject({ code: 'ENOENT' });
   expect(openFilesBelow(dir)).toEqual([]);
+});
+
+it("creates a folder after its parent, if another of the target's trees creates the parent", async () => {
+  const target = new FolderTarget(dir);
+  const [wal, data] = [0, 1].map(() =>
+    target.open(
+      () => {},
+      (error) => failures.push(error),
+    ),
+  ) as [TreeWriter, TreeWriter];
+  for (let n = 0; n < 20; n++) wal.folder(`earlier-${n}`);
+  wal.folder('pg_wal');
+  data.folder('pg_wal/summaries');
+  await Promise.all([wal.settled(), data.settled()]);
+  expect(failures).toEqual([]);
+  expect(statSync(join(dir, 'pg_wal/summaries')).isDirectory()).toBe(true);
 });

@@ -30,6 +30,15 @@ const FILE_COST = 4096;
  */
 const BACKLOG = { most: 16 * 1024 * 1024, resume: 8 * 1024 * 1024 };
 
+/**
+ * Puts the creation of folders in order. Trees with the same root share one, because one of them
+ * may create the parent of the other's folder.
+ */
+export class FolderQueue {
+  /** Resolves when all folders that were asked for exist, or have failed. */
+  done: Promise<void> = Promise.resolve();
+}
+
 export class TreeWriter implements Tree {
   readonly limits = BACKLOG;
   readonly #root: string;
@@ -39,8 +48,7 @@ export class TreeWriter implements Tree {
   readonly #running = new Set<Promise<void>>();
   readonly #open = new Set<FileSink>();
   readonly #waiting: (() => void)[] = [];
-  /** Resolves when all folders that were asked for exist, or have failed. */
-  #folders: Promise<void> = Promise.resolve();
+  readonly #folders: FolderQueue;
   #slots = FILES_AT_ONCE;
   #writesBack = false;
   #backlog = 0;
@@ -50,8 +58,14 @@ export class TreeWriter implements Tree {
    * @param onWritten is called when the backlog has become smaller.
    * @param onFailure receives the first error. Nothing is written after it.
    */
-  constructor(root: string, onWritten: () => void, onFailure: (error: unknown) => void) {
+  constructor(
+    root: string,
+    onWritten: () => void,
+    onFailure: (error: unknown) => void,
+    folders = new FolderQueue(),
+  ) {
     this.#root = root;
+    this.#folders = folders;
     this.#onWritten = onWritten;
     this.#onFailure = onFailure;
   }
@@ -65,7 +79,7 @@ export class TreeWriter implements Tree {
    * (Latin-1).
    */
   folder(path: string): void {
-    this.#folders = this.#folders
+    this.#folders.done = this.#folders.done
       .then(async () => {
         if (!this.#failed) await mkdir(inside(this.#root, path), { mode: 0o700 });
       })
@@ -90,7 +104,7 @@ export class TreeWriter implements Tree {
    * Resolves when every file is closed. After `abandon` or a failure, the files may be incomplete.
    */
   async settled(): Promise<void> {
-    await Promise.all([this.#folders, ...this.#running]);
+    await Promise.all([this.#folders.done, ...this.#running]);
   }
 
   abandon(): void {
@@ -103,7 +117,7 @@ export class TreeWriter implements Tree {
     this.#open.add(sink);
     try {
       await this.#slot();
-      await this.#folders;
+      await this.#folders.done;
       if (!this.#failed) await this.#writeAll(path, sink);
     } catch (error) {
       this.#fail(error);
