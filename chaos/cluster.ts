@@ -11,8 +11,10 @@ import { quoteIdent } from '../src/engine/quote.ts';
 import type { GroupStatus, MemberStatus, StatusDocument } from '../src/model/api.ts';
 import { adminDir, memberDir } from '../src/system/home.ts';
 import { sleep } from '../src/system/lifecycle.ts';
+import type { TestCeph } from '../test/ceph/ceph.ts';
 import { connectTo, drop } from '../test/support/connect.ts';
 import type { Ended } from '../test/support/program.ts';
+import { startCeph } from './ceph.ts';
 import type { Place } from './clients/protocol.ts';
 import { onThisComputer } from './computer.ts';
 import type { Holdings } from './discarded.ts';
@@ -53,6 +55,8 @@ export class ChaosCluster {
   readonly lab: Lab;
   readonly topology: Topology;
   readonly hosts: readonly ChaosHost[];
+  /** Null until up(), and with other storage. */
+  ceph: TestCeph | null = null;
   readonly #order: SessionOptions;
   #agents: RpcClient[] = [];
 
@@ -86,7 +90,9 @@ export class ChaosCluster {
     );
     const manifest = join(this.lab.shared, 'manifest.yaml');
     const stored = { host: STORAGE, path: STORED_AT, size: '2GB', driver };
-    const volume = topology.storage === 'network' ? stored : (shared?.volume ?? null);
+    if (topology.storage === 'ceph') this.ceph = await startCeph(this.lab);
+    const onCeph = this.ceph && { ceph: this.ceph.pool, size: '2GB' };
+    const volume = topology.storage === 'network' ? stored : (shared?.volume ?? onCeph);
     await writeFile(manifest, manifestOf({ topology, version, addresses, volume }));
     await upAndJoin(Object.fromEntries(hosts.map((host) => [host.name, host.computer])), manifest);
 

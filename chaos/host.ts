@@ -119,6 +119,11 @@ export class ChaosHost {
     return this.#running(new RegExp(`^nbdkit .*/exports/main/${member}/`));
   }
 
+  /** The clients that have opened the image on Ceph for writing. */
+  imageWriters(): number[] {
+    return this.#running(/^qemu-nbd .* json:\{"driver":"raw"/);
+  }
+
   /** The processes of the NBD clients, in two lists: the scripts, and nbdfuse. */
   nbdClients(): number[][] {
     return [/^sh -c .* pgorbit-attach /s, /^nbdfuse /].map((command) => this.#running(command));

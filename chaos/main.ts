@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { findPgBouncer } from '../src/engine/pgbouncer.ts';
 import { volumeFacts } from '../src/volume/facts.ts';
 import { whyNoNetworkVolumes } from '../src/volume/testing/network.ts';
+import { whyNoCeph } from '../test/ceph/ceph.ts';
 import { ensureBuilt, ROOT } from '../test/support/built.ts';
 import { cleanUpAll } from '../test/support/cleanup.ts';
 import { buildRelease } from '../test/support/releases.ts';
@@ -21,7 +22,7 @@ import type { Undo } from './machines/network.ts';
 import { argumentsFor, readOptions, USAGE, type Options } from './options.ts';
 import { noResult, type RoundOrder, type RoundResult } from './round.ts';
 import type { Series, SessionMessage, SessionOptions } from './session.ts';
-import { FAR, NEAR, OPS, topologyOf, type TopologyName } from './topologies.ts';
+import { CEPH, FAR, NEAR, OPS, topologyOf, type TopologyName } from './topologies.ts';
 
 const VOLUME_SIZE = 3 * 1024 ** 3;
 
@@ -61,6 +62,7 @@ async function main(): Promise<number> {
   const reason =
     (await whyNoLab()) ??
     (has('network') ? await whyNoNetworkVolumes() : null) ??
+    (has('ceph') ? await whyNoCeph() : null) ??
     (has('pgbouncer') && (await findPgBouncer()) === null ? 'needs pgbouncer' : null);
   if (reason !== null) {
     const nothing = { skipped: reason, rounds: [], passed: 0, failed: 0, acknowledged: 0 };
@@ -119,8 +121,13 @@ async function runSession(series: Series, onRound: (news: RoundNews) => void): P
     const shared = storage === 'shared' ? await makeSharedStorage(undo) : null;
     const lab = await Lab.create({
       machines: shared === null ? [...hosts, OPS] : [OPS],
-      clients: shared === null ? [NEAR, FAR] : [NEAR, FAR, ...hosts],
-      ...(storage === 'network' && { diskSize: '3G' }),
+      clients: [
+        NEAR,
+        FAR,
+        ...(shared === null ? [] : hosts),
+        ...(storage === 'ceph' ? [CEPH] : []),
+      ],
+      ...((storage === 'network' || storage === 'ceph') && { diskSize: '3G' }),
     });
     undo.push(() => lab.destroy());
     await drive(lab, { ...series, lab: lab.folder, shared }, onRound);

@@ -17,6 +17,9 @@ export const STORAGE = 'storage';
 /** Where it has the volume: in an image file on its own disk, so that a power cut affects it. */
 export const STORED_AT = '/srv/volume';
 
+/** The place of the monitor and the three OSDs of Ceph. */
+export const CEPH = 'ceph';
+
 /** Where a machine has its WAL with `wal`. Faults treat this folder like a disk of its own. */
 export const WAL_AT = '/srv/wal';
 
@@ -32,7 +35,7 @@ type Role = 'primary' | 'replica' | 'logger';
 
 interface Shape {
   /** With `shared`, the hosts are places on this computer. Otherwise each is a machine. */
-  storage: 'local' | 'shared' | 'network';
+  storage: 'local' | 'shared' | 'network' | 'ceph';
   roles: readonly Role[];
   router?: true;
   pgbouncer?: true;
@@ -50,6 +53,7 @@ const SHAPES = {
   pgbouncer: { storage: 'local', roles: ['primary', 'replica', 'replica'], pgbouncer: true },
   shared: { storage: 'shared', roles: ['primary', 'replica', 'replica'] },
   network: { storage: 'network', roles: ['primary', 'replica', 'replica'] },
+  ceph: { storage: 'ceph', roles: ['primary', 'replica', 'replica'] },
 } satisfies Record<string, Shape>;
 
 export type TopologyName = keyof typeof SHAPES;
@@ -83,8 +87,8 @@ export interface ManifestInput {
   topology: Topology;
   version: number;
   addresses: Record<string, string>;
-  /** The volume of shared or network storage. */
-  volume: { path: string; driver: string; host?: string; size?: string } | null;
+  /** The manifest's entry for the volume, unless the storage is local. */
+  volume: object | null;
 }
 
 export function manifestOf({ topology, version, addresses, volume }: ManifestInput): string {

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import type { Client } from 'pg';
 import { parseLsn, type Lsn } from '../src/system/lsn.ts';
 import { connectTo, drop } from '../test/support/connect.ts';
+import { damageIn } from './ceph.ts';
 import {
   ACCOUNTS,
   BALANCE,
@@ -49,6 +50,8 @@ export async function verify(ending: Ending): Promise<Verdict> {
   const present = await rowsOn(primary);
   const verdict = judge(cluster.topology, histories, present);
   verdict.failures.push(...(await differences(ending)));
+  if (cluster.ceph !== null)
+    verdict.failures.push(...(await damageIn(cluster.ceph, cluster.lab, primary, ending.places)));
   const late = [...(await rowsOn(primary))].filter((row) => !present.has(row));
   if (late.length > 0)
     verdict.remarks.push(`committed after their clients had given up: ${late.join(', ')}`);

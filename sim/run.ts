@@ -6,7 +6,7 @@ import type { GroupSpec } from '../src/model/spec.ts';
 import { checkProgress } from './check/progress.ts';
 import { unsettled } from './check/settled.ts';
 import { checkCalm } from './check/calm.ts';
-import { LONG_FAULTS, type LongFault } from './check/long-faults.ts';
+import { LONG_FAULTS, longFaultsOf, type LongFault } from './check/long-faults.ts';
 import { watchWriteChecks } from './check/write-checks.ts';
 import { Faults, type FaultName, type FreezeIn } from './faults/faults.ts';
 import { bringBack, loseHosts } from './faults/losses.ts';
@@ -79,9 +79,13 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
   const topology = drawTopology(seed, random, options.topology ?? null);
   Object.assign(topology.spec, options.spec);
   const { storageHost } = topology;
+  const isOnCeph = topology.spec.isOnCeph === true;
   const tuner = new Prng(seed, 'tuner');
   const mayVary = options.wishes === undefined && options.faults === undefined;
-  const world = new World({ mixed: mayVary && tuner.chance(MIXED), ...options }, topology);
+  const world = new World(
+    { mixed: mayVary && !isOnCeph && tuner.chance(MIXED), ...options },
+    topology,
+  );
   const outcome = (violation: Outcome['violation']): Outcome => ({
     seed,
     topology: topology.name,
@@ -104,7 +108,7 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
     const lasting = new Prng(seed, 'lasting');
     const isWhole = mayVary && options.rules === undefined && options.decide === undefined;
     world.network.relays = isWhole && lasting.chance(RELAYING);
-    const drawn = lasting.pick(Object.keys(LONG_FAULTS) as LongFault[]);
+    const drawn = lasting.pick(longFaultsOf(world));
     const longFault = options.longFault ?? (isWhole && lasting.chance(LASTING) ? drawn : null);
     if (isWhole || longFault !== null) watchWriteChecks(world);
     if (random.chance(0.7)) await world.clock.run(60_000, whenWell(world));
@@ -125,7 +129,8 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
     if (mayVary && tuner.chance(TUNING)) startTuner(world, tuner);
     startUpgrades(world, tuner);
     const restorer = new Prng(seed, 'restorer');
-    const mayRestore = isFree && storageHost === null && Object.values(world.rules).every(Boolean);
+    const mayRestore =
+      isFree && storageHost === null && !isOnCeph && Object.values(world.rules).every(Boolean);
     if (mayRestore && restorer.chance(RESTORING)) startRestorer(world, restorer);
     await world.clock.run(world.clock.now + random.int(20_000, 60_000));
     if (options.checkRecovery === false) return outcome(null);

@@ -5,7 +5,8 @@ import { sendSignal, withDescendants } from '../../src/system/proc.ts';
 import { NOTICE_MS } from '../health.ts';
 import type { ChaosHost } from '../host.ts';
 import type { Traffic, Undo } from '../machines/network.ts';
-import { AGENT_PORT, FAR, NEAR, STORAGE } from '../topologies.ts';
+import { AGENT_PORT, CEPH, FAR, NEAR, STORAGE } from '../topologies.ts';
+import { lateClient, loseOsd, loseSuccessor } from './ceph.ts';
 import { addTemporaryMember, command } from './commands.ts';
 import { aimedAt, choose, type FaultContext } from './context.ts';
 import { freezePrimary, killInFailover, killInSwitchover } from './pgbouncer.ts';
@@ -88,6 +89,13 @@ const STARTS: Record<FaultKind, Start> = {
   'kill-exporter': (scene) => kill(exportersOf(scene)),
   'stop-exporter': (scene) => stop(storageOf(scene), exportersOf(scene)),
   'kill-nbd-client': ({ host, fault }) => kill(choose(host.nbdClients(), fault.pick[1])),
+  'lose-osd': (scene) => loseOsd(scene, scene.fault),
+  'cut-ceph': (scene) => block(scene, ...bothWays([scene.host], [scene.cluster.lab.client(CEPH)])),
+  'cut-ceph-for-all': (scene) =>
+    block(scene, ...bothWays(scene.cluster.hosts, [scene.cluster.lab.client(CEPH)])),
+  'stop-ceph-client': ({ host }) => stop(host, host.imageWriters()),
+  'late-client': (scene) => lateClient(scene, scene.fault, scene.host),
+  'lose-successor': (scene) => loseSuccessor(scene, scene.fault, scene.host),
   'freeze-primary': (scene) => freezePrimary(scene, scene.host),
   'kill-supervisor': (scene) => repeat(scene, () => kill(scene.host.supervisors())),
   'kill-supervisors-in-switchover': killInSwitchover,

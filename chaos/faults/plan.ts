@@ -45,6 +45,12 @@ export type FaultKind =
   | 'kill-exporter'
   | 'stop-exporter'
   | 'kill-nbd-client'
+  | 'lose-osd'
+  | 'cut-ceph'
+  | 'cut-ceph-for-all'
+  | 'stop-ceph-client'
+  | 'late-client'
+  | 'lose-successor'
   | 'freeze-primary'
   | 'kill-supervisor'
   | 'kill-supervisors-in-switchover'
@@ -117,6 +123,8 @@ const PRIMARY_MOSTLY: Kind['aims'] = [
 ];
 const machines = (topology: Topology): boolean => topology.storage !== 'shared';
 const network = (topology: Topology): boolean => topology.storage === 'network';
+const ceph = (topology: Topology): boolean => topology.storage === 'ceph';
+const hasImages = (topology: Topology): boolean => network(topology) || ceph(topology);
 const pgbouncer = (topology: Topology): boolean => topology.pgbouncer === true;
 
 /** A member loses the disk of its WAL, or that of its data. */
@@ -190,14 +198,21 @@ const KINDS: Record<FaultKind, Kind> = {
   'stop-postmaster': { weight: 6, aims: PRIMARY_MOSTLY, lasts: [4_000, 20_000] },
   'cut-storage': { weight: 7, aims: PRIMARY_MOSTLY, lasts: [1_000, 20_000], needs: network },
   // Only the agents' port is blocked. The server keeps its image, its replicas and its clients.
-  'cut-agents': { weight: 5, aims: PRIMARY_MOSTLY, lasts: [4_000, 20_000], needs: network },
+  'cut-agents': { weight: 5, aims: PRIMARY_MOSTLY, lasts: [4_000, 20_000], needs: hasImages },
   // The server keeps its image and its clients, so that only the fence stops its commits.
   'isolate-but-nbd': { weight: 7, aims: PRIMARY_MOSTLY, lasts: [4_000, 20_000], needs: network },
   'power-cut-storage': { weight: 7, aims: [[1, 'storage']], lasts: [500, 15_000], needs: network },
   'fill-volume': { weight: 5, aims: [[1, 'storage']], lasts: [2_000, 15_000], needs: network },
   'kill-exporter': { weight: 5, aims: PRIMARY_MOSTLY, needs: network },
   'stop-exporter': { weight: 5, aims: PRIMARY_MOSTLY, lasts: [1_000, 15_000], needs: network },
-  'kill-nbd-client': { weight: 5, aims: PRIMARY_MOSTLY, needs: network },
+  'kill-nbd-client': { weight: 5, aims: PRIMARY_MOSTLY, needs: hasImages },
+  'lose-osd': { weight: 5, aims: [[1, 'any']], lasts: [2_000, 15_000], needs: ceph },
+  'cut-ceph': { weight: 6, aims: PRIMARY_MOSTLY, lasts: [4_000, 30_000], needs: ceph },
+  'cut-ceph-for-all': { weight: 3, aims: [[1, 'any']], lasts: [4_000, 30_000], needs: ceph },
+  'stop-ceph-client': { weight: 3, aims: [[1, 'primary']], lasts: [4_000, 30_000], needs: ceph },
+  // These two begin with a power cut of the primary's machine.
+  'late-client': { weight: 5, aims: [[1, 'primary']], needs: ceph },
+  'lose-successor': { weight: 5, aims: [[1, 'primary']], lasts: [4_000, 15_000], needs: ceph },
   // These two last until there is another primary.
   'freeze-primary': { weight: 3, aims: [[1, 'primary']], needs: pgbouncer },
   'kill-supervisors-in-failover': { weight: 4, aims: [[1, 'primary']], needs: pgbouncer },
@@ -276,8 +291,9 @@ function aimsOf(kind: FaultKind, topology: Topology): Kind['aims'] {
 /** @param longest the upper limit of the plan's length in milliseconds; the lower one is half of it */
 export function drawPlan(random: Prng, topology: Topology, longest: number): Plan {
   const length = random.int(Math.floor(longest / 2), longest);
-  // With PgBouncer, two thirds of the rounds begin with one of its own faults.
-  const isOwn = pgbouncer(topology) && random.chance(2 / 3);
+  // With PgBouncer or Ceph, two thirds of the rounds begin with one of its own faults.
+  const own = [pgbouncer, ceph].find((has) => has(topology));
+  const isOwn = own !== undefined && random.chance(2 / 3);
   const theme = isOwn ? 0.5 : random.unit();
   if (theme < 0.1 && isPossible('second-failure', topology))
     return planOf(random, ['second-failure'], length);
@@ -291,7 +307,7 @@ export function drawPlan(random: Prng, topology: Topology, longest: number): Pla
   ] as const);
   let kinds = FAULT_KINDS.filter((kind) => isPossible(kind, topology));
   const faults = Array.from({ length: count }, (_, i): Fault => {
-    const fitting = kinds.filter((one) => !isOwn || i > 0 || KINDS[one].needs === pgbouncer);
+    const fitting = kinds.filter((one) => !isOwn || i > 0 || KINDS[one].needs === own);
     const kind = random.weighted(fitting.map((one) => [KINDS[one].weight, one] as const));
     if (losesDisk(kind)) kinds = kinds.filter((one) => !losesDisk(one));
     // The first fault starts at once. The others start during it or shortly afterwards.

@@ -10,6 +10,7 @@ import { beginOf, timelineOf, type Wal, type WalRecord } from '../model/wal.ts';
 import { isKept, type Folder } from '../world/disks.ts';
 import type { Image } from '../world/images.ts';
 import type { World } from '../world/world.ts';
+import { CephInvariants } from './ceph.ts';
 import { MaintenanceCheck } from './maintenance.ts';
 import { discardsSoundData } from './sound-data.ts';
 
@@ -29,12 +30,13 @@ const isRevoked = ({ mount }: Server): boolean => mount?.isConnected === false;
 
 /** The fence mark of an image is not among the member's files. */
 const wasFenced = ({ folder, mount }: Server): boolean =>
-  mount === undefined ? folder.fenced !== null : mount.exporter.image.fenced > 0;
+  mount === undefined ? folder.fenced !== null : mount.image.fenced > 0;
 
 const holds = ({ data }: Folder, { record, at }: Acknowledged): boolean => data?.wal[at] === record;
 
 export class Invariants {
   readonly #world: World;
+  readonly ceph: CephInvariants;
   acknowledged: Acknowledged[] = [];
   /** Commits that a reverted disk and an absent voter have cost. Their loss must be reported. */
   readonly forfeited: Acknowledged[] = [];
@@ -54,6 +56,7 @@ export class Invariants {
 
   constructor(world: World) {
     this.#world = world;
+    this.ceph = new CephInvariants(world);
   }
 
   /** Creates a violation that ends the simulation, even if a member's step catches the error. */

@@ -5,6 +5,8 @@ import { Violation } from '../kernel/violation.ts';
 import type { World } from '../world/world.ts';
 
 const LASTS_MS = [30_000, 60_000] as const;
+/** Earlier failovers for a hang lengthen the wait for the next one. */
+const REPLACED_MS = 600_000;
 
 /** Each returns when its fault has ended. */
 export const LONG_FAULTS = {
@@ -48,6 +50,46 @@ export const LONG_FAULTS = {
     await clock.run(clock.now + random.int(...LASTS_MS));
     world.startAgent(host);
   },
+
+  /** The property ceph-trouble: while Ceph fails for all, commits wait, and the primary stays. */
+  async 'ceph-trouble'(world: World, random: Prng): Promise<void> {
+    const { clock, disks, store } = world;
+    const ceph = world.ceph!;
+    const primary = disks.servers.find(({ open }) => open)!;
+    const { term } = store.documents.record!.value;
+    const what = random.pick(['down', 'full', 'slow'] as const);
+    world.trace(() => `fault: Ceph is ${what} for a long time`);
+    if (what === 'down') ceph.isDown = true;
+    else ceph.trouble = what;
+    await clock.run(clock.now + random.int(...LASTS_MS));
+    Object.assign(ceph, { isDown: false, trouble: null });
+    await clock.run(clock.now + 20_000);
+    if (!primary.open || store.documents.record!.value.term !== term)
+      throw new Violation('ceph-trouble', `Ceph was ${what}, which has ended ${primary.member}`);
+  },
+
+  /** The property ceph-lost: if only the primary's machine has lost Ceph, another one takes over. */
+  async 'ceph-lost'(world: World): Promise<void> {
+    const { clock, disks, spec } = world;
+    const { barred } = world.ceph!;
+    const { host } = disks.servers.find(({ open }) => open)!;
+    const others = Object.values(spec.members).filter((one) => one.host !== host);
+    const hasQuorum =
+      spec.commit === 'async' || 2 * others.length > Object.keys(spec.members).length;
+    if (spec.failover !== 'automatic' || !hasQuorum || !others.some((one) => one.promote !== false))
+      return;
+    world.trace(() => `fault: ${host} does not reach Ceph for a long time`);
+    barred.add(host);
+    const isReplaced = (): boolean => disks.servers.some((one) => one.open && one.host !== host);
+    await clock.run(clock.now + REPLACED_MS, isReplaced);
+    barred.clear();
+    if (!isReplaced()) throw new Violation('ceph-lost', `nobody has taken over from ${host}`);
+  },
 };
 
 export type LongFault = keyof typeof LONG_FAULTS;
+
+export const longFaultsOf = ({ ceph }: World): LongFault[] =>
+  (Object.keys(LONG_FAULTS) as LongFault[]).filter(
+    (name) => ceph !== null || !name.startsWith('ceph'),
+  );

@@ -2,6 +2,7 @@
 import { PREPARED } from '../../src/members/storage/folders.ts';
 import { isAside, isKept } from '../world/disks.ts';
 import { ModelLogger } from '../model/logger.ts';
+import { cephLeftovers } from './ceph.ts';
 import type { World } from '../world/world.ts';
 
 /** @returns the first problem, or null if everything is settled. */
@@ -28,8 +29,10 @@ export function unsettled(world: World): string | null {
       return `${path} still exists`;
   for (const name of world.storage?.images.keys() ?? [])
     if (!wanted.has(name) && !isKept(name)) return `the image ${name} still exists`;
-  for (const [dir, { exporter }] of world.disks.mounts)
-    if (exporter.isView || !wanted.has(exporter.name)) return `${dir} is still attached`;
+  for (const [dir, { isView, name }] of world.disks.mounts)
+    if (isView || !wanted.has(name)) return `${dir} is still attached`;
+  const leftover = cephLeftovers(world);
+  if (leftover !== null) return leftover;
   if (voterChange !== null) return `the voters change to ${voterChange.to.join()}`;
   const electorate =
     spec.value.commit === 'quorum'

@@ -5,6 +5,7 @@
 import { unsettled } from '../check/settled.ts';
 import type { Prng } from '../kernel/prng.ts';
 import type { World } from '../world/world.ts';
+import { CEPH_FAULTS, endCephFaults, FATAL_CEPH_FAULTS } from './ceph.ts';
 import { atPromises, atSwitchover, CONSPIRACIES } from './conspiracies.ts';
 import { DISK_FAULTS } from './disks.ts';
 import type { Fault } from './fault.ts';
@@ -26,6 +27,8 @@ export const FAULTS: Record<FaultName, Fault> = {
   ...REVERTS,
   ...STORAGE_FAULTS,
   ...LEASE_FAULTS,
+  ...CEPH_FAULTS,
+  ...FATAL_CEPH_FAULTS,
 };
 
 export type FaultName = string;
@@ -52,7 +55,8 @@ export class Faults {
     this.#world = world;
     this.#random = random;
     const mix = Object.keys(FAULTS)
-      .filter((name) => !(name in LEASE_FAULTS))
+      .filter((name) => !(name in LEASE_FAULTS) && !(name in FATAL_CEPH_FAULTS))
+      .filter((name) => !(name in CEPH_FAULTS) || world.ceph !== null)
       .filter((name) => !(name in REVERTS) || (only === null && mayRevert(world)))
       .filter((name) => !(name in STORAGE_FAULTS) || world.storage !== null)
       .filter(() => random.chance(0.5))
@@ -138,6 +142,7 @@ export class Faults {
     endHangs(world);
     endReplayFaults(world);
     endStorageFaults(world);
+    endCephFaults(world);
     for (const set of [world.startsFail, world.copiesFail, world.disksFull, world.slow])
       set.clear();
     for (const name of Object.keys(world.shares)) world.shares[name] = 0;

@@ -85,6 +85,13 @@ export function crashHost(
   world.agents.get(host)?.process.kill();
   for (const server of world.disks.servers.filter((one) => one.host === host)) server.exit(true);
   world.disks.losePower(host, random);
+  for (const [dir, mount] of world.disks.mounts) {
+    if (mount.host !== host) continue;
+    // Ceph hears no farewell.
+    if (world.ceph !== null) mount.process.freeze();
+    mount.end('its machine has lost power');
+    world.disks.mounts.delete(dir);
+  }
   world.storage?.losePower(host);
   const raft = world.raftDisks.get(host)!;
   raft.committed = raft.committedDurably;
@@ -127,6 +134,7 @@ export function freezeHost(
   const processes = [
     ...world.disks.servers.filter((one) => one.host === host).map((one) => one.process),
     ...(agent?.alive ? [agent] : []),
+    ...[...world.disks.mounts.values()].flatMap((one) => (one.host === host ? one.process : [])),
     ...(world.storage?.processesOn(host) ?? []),
   ];
   world.trace(() => `fault: ${host} is frozen`);

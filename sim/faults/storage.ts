@@ -17,11 +17,11 @@ const writerOf = (world: World): string | undefined =>
   world.disks.servers.find(({ open, mount }) => open && mount?.isConnected)?.host;
 
 /** Usually the host of the primary. */
-const victim = (world: World, random: Prng): string =>
+export const victim = (world: World, random: Prng): string =>
   (random.chance(0.7) ? writerOf(world) : undefined) ?? random.pick(world.hosts);
 
 /** Both shorter and longer than a client's patience. */
-const outage = (random: Prng): number =>
+export const outage = (random: Prng): number =>
   random.chance(0.5) ? random.int(200, 5_000) : random.int(5_000, 25_000);
 
 export const STORAGE_FAULTS: Record<string, Fault> = {
@@ -120,7 +120,7 @@ function killExporter(world: World, exporter: Exporter): void {
   world.storage!.endExporter(exporter);
 }
 
-function outdate(world: World, host: string, ms: number): void {
+export function outdate(world: World, host: string, ms: number): void {
   world.trace(() => `fault: the agent of ${host} hears nothing of the leading agent`);
   world.network.outdated.add(host);
   world.clock.after(ms, () => world.network.outdated.delete(host));
@@ -137,5 +137,5 @@ export function endStorageFaults(world: World): void {
   if (storage === null) return;
   storage.lateness = 0;
   storage.barred.clear();
-  for (const host of world.hosts) for (const process of storage.processesOn(host)) process.thaw();
+  for (const { process } of [...world.disks.mounts.values(), ...storage.exporters]) process.thaw();
 }

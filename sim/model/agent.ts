@@ -36,6 +36,7 @@ import { SimProcess } from '../kernel/process.ts';
 import { RaftNode } from '../world/raft.ts';
 import { writeRecord, writeSpec } from '../world/store.ts';
 import type { World } from '../world/world.ts';
+import { cephOrdersOf } from './ceph.ts';
 import { imageVolumeOf, withImages } from './image-files.ts';
 import { ModelImages } from './images.ts';
 import { machineOf } from './machine.ts';
@@ -158,12 +159,12 @@ export class ModelAgent {
     this.images = world.storage?.host === host ? new ModelImages(this) : null;
     const machine = machineOf(this);
     this.#environment = {
-      ...(world.storage === null
+      ...(world.storage === null && world.ceph === null
         ? { machine, volume: volumeOf(this) }
         : {
             machine: withImages(this, machine),
             volume: imageVolumeOf(this),
-            storageHost: storageHostOf(this),
+            ...(world.storage && { storageHost: storageHostOf(this) }),
           }),
       account: NO_ACCOUNT,
       secrets: SECRETS,
@@ -386,6 +387,7 @@ export class ModelAgent {
       addresses: NO_ADDRESSES,
       replicas: otherReplicas(record, name),
       ...(!this.isOld && { rivals: rivalsOf(record, name) }),
+      ...(world.ceph && { ceph: cephOrdersOf(world, record, name) }),
       engine: ENGINE,
     };
     const running = this.runners.get(name);
@@ -401,7 +403,7 @@ export class ModelAgent {
     const place = placeOf({
       home: join('/', host),
       volume: spec.storage === 'shared' ? '/volume' : null,
-      kind: world.storage === null ? 'shared' : 'network',
+      kind: world.ceph ? 'ceph' : world.storage ? 'network' : 'shared',
       cluster: CLUSTER,
       clusterId: CLUSTER,
       group: world.group,

@@ -4,7 +4,7 @@ import { KILL_WITHIN_MS, notKilled } from '../../src/system/cgroup.ts';
 import { PgorbitError } from '../../src/system/errors.ts';
 import { memberDirIn } from '../../src/volume/network/attachment.ts';
 import type { ModelAgent } from './agent.ts';
-import { Mount } from './mount.ts';
+import { ExportMount, type Mount } from './mount.ts';
 
 const CONNECT_MS = 5_000;
 const POLL_MS = 100;
@@ -37,7 +37,7 @@ export function attachmentsOf(agent: ModelAgent): Machine['attachments'] {
       }
       const exporter = storage.exporters.find((one) => one.key === key && one.client === null);
       if (exporter === undefined) throw lost('the connection failed');
-      const mount = new Mount(world, host, exporter, patienceMs);
+      const mount = new ExportMount(world, host, exporter, patienceMs);
       disks.mounts.set(memberDirIn(folder), mount);
       await agent.pause(40, 5);
       mount.isComplete = await answers(agent, mount);
@@ -55,13 +55,17 @@ export function attachmentsOf(agent: ModelAgent): Machine['attachments'] {
     async works(folder, reading) {
       const mount = mountAt(folder);
       if (mount === undefined) return false;
-      if (mount.exporter.isView && !rules.viewChecked) return true;
+      if (mount.isView && !rules.viewChecked) return true;
       if (reading) await agent.pause();
       return (!reading || (await answers(agent, mount))) && !mount.hasFailed;
     },
     async setPatience(folder, ms) {
       const mount = mountAt(folder);
       if (mount !== undefined) mount.patienceMs = ms;
+    },
+    async disconnect(folder) {
+      await agent.pause();
+      mountAt(folder)?.end('it is disconnected');
     },
     async detach(folder) {
       const mount = mountAt(folder);

@@ -74,6 +74,8 @@ function inImage(agent: ModelAgent, dir: string, data: DataDirectory): DataDirec
     history: inData('glance', data.history),
     walEnd: inData('read', data.walEnd),
     leftWal: inData('read', data.leftWal),
+    wholeWal: inData('read', data.wholeWal),
+    requestPromotion: inData('write', data.requestPromotion),
     initdb: inData('write', data.initdb),
     copyFrom: inData('write', data.copyFrom),
     configure: inData('write', data.configure),
@@ -82,7 +84,7 @@ function inImage(agent: ModelAgent, dir: string, data: DataDirectory): DataDirec
   };
 }
 
-/** The file system of a member's image. Only the storage host clones, moves and deletes. */
+/** The file system of a member's image. On a network volume, only the storage host deletes. */
 export function imageVolumeOf(agent: ModelAgent): Volume {
   const { disks } = agent.world;
   return {
@@ -93,11 +95,23 @@ export function imageVolumeOf(agent: ModelAgent): Volume {
         const mount = disks.mounts.get(dir);
         if (mount === undefined) return void folderAt(disks, dir);
         if (mount.folder !== undefined) throw new PgorbitError('unsafe', `${dir} exists already`);
-        mount.folder = { host: agent.host, marker: marker!, fenced: null, lock: null, data: null };
-        if (mount.isConnected) mount.exporter.image.folder = mount.folder;
+        mount.setFolder({
+          host: agent.host,
+          marker: marker!,
+          fenced: null,
+          lock: null,
+          data: null,
+        });
       }),
     cloneMember: notSimulated,
-    removeMember: notSimulated,
+    removeMember: (dir) =>
+      using(agent, dir, 'write', async () => {
+        const mount = disks.mounts.get(dir);
+        if (agent.world.ceph === null) return notSimulated();
+        if (mount?.folder === undefined) return;
+        agent.world.invariants.deleted(mount.folder, dir);
+        mount.setFolder(undefined);
+      }),
     moveMember: notSimulated,
   };
 }

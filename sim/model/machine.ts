@@ -10,6 +10,7 @@ import { lockedError } from '../../src/volume/lock.ts';
 import { parentOf } from '../world/disks.ts';
 import type { ModelAgent } from './agent.ts';
 import { attachmentsOf } from './attachments.ts';
+import { cephOf } from './ceph.ts';
 import { connectionsOf } from './connections.ts';
 import { processesOf } from './processes.ts';
 import { restoresOf } from './restore.ts';
@@ -90,7 +91,9 @@ export function machineOf(agent: ModelAgent): Machine {
       folder.data = { ...folder.data, slots: new Set(), state: 'in archive recovery' };
       return [];
     },
+    hasLinkedTablespaces: async () => false,
     attachments: attachmentsOf(agent),
+    ceph: cephOf(agent),
 
     pid: agent.pid,
     lockOwner: async (name, pid, term) => ({

@@ -54,6 +54,7 @@ export class ModelPostgres extends Server {
   smart = false;
   /** Whether a backend ignores SIGTERM, so that a shutdown never ends. */
   hasStuckBackend = false;
+  hasPromoteFile = false;
   readonly commits: SyncCommits;
   /** The last restartpoint. A copy of the data without WAL has to continue from here. */
   restartPoint = 0;

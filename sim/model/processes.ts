@@ -27,6 +27,7 @@ type Effects =
   | 'activityOf'
   | 'blockedChildOf'
   | 'serverChildren'
+  | 'signalPromotion'
   | 'resumeProcess'
   | 'openCgroup'
   | 'removeCgroup'
@@ -141,6 +142,10 @@ export function processesOf(agent: ModelAgent): Pick<Machine, Effects> {
       )
         ? [{ pid: -pid, kind: 'backend', state: 'sleeping', runs: 0, title: 'a backend' }]
         : [],
+    signalPromotion(postmaster) {
+      const server = running(postmaster);
+      if (server instanceof ModelPostgres && server.hasPromoteFile) server.promote();
+    },
     resumeProcess: () => undefined,
     async openCgroup(name) {
       await pause();

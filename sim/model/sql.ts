@@ -134,6 +134,16 @@ export class ModelSql implements PostgresClient {
     (await this.#server()).data.slots.add(name);
   }
 
+  async renewSlot(name: string): Promise<{ from: string; to: string }> {
+    const { data } = await this.#server();
+    data.slots.add(name);
+    return { from: lsnOf(data.oldest), to: lsnOf(data.flushed) };
+  }
+
+  async awaitTurn(): Promise<void> {
+    await this.#server();
+  }
+
   async syncSlots(wanted: readonly string[]): Promise<string[]> {
     const { data, streams } = await this.#server();
     for (const slot of data.slots) {

@@ -226,6 +226,18 @@ export function dataDirectoryOf(agent: ModelAgent, path: string): DataDirectory 
     async syncReservations() {
       here().reserved = 0;
     },
+    async wholeWal({ atLeast }) {
+      await agent.pause(100);
+      const { wal } = here();
+      const isBehind = atLeast !== null && Number(parseLsn(atLeast.lsn)) > wal.length;
+      const end = lsnOf(wal.length);
+      return { redo: end, end, segmentSize: 1, doubt: isBehind ? `it ends at ${end}` : null };
+    },
+    async requestPromotion() {
+      await agent.pause();
+      const server = disks.serverIn(folderHere());
+      if (server instanceof ModelPostgres) server.hasPromoteFile = true;
+    },
     async leftWal({ replayed, timeline }) {
       await agent.pause(100);
       const { wal } = here();

@@ -127,22 +127,13 @@ export class StorageMachine {
     return !off.has(this.host) && !this.barred.has(host) && network.reaches(host, this.host);
   }
 
-  /** The clients and exporters that run on a host. */
+  /** The exporters that run on a host. */
   processesOn(host: string): SimProcess[] {
-    return [
-      ...[...this.#world.disks.mounts.values()].filter((mount) => mount.host === host),
-      ...(host === this.host ? this.exporters : []),
-    ].map(({ process }) => process);
+    return host === this.host ? this.exporters.map(({ process }) => process) : [];
   }
 
-  /** Any host loses its attachments. The storage host also loses what it has not flushed. */
+  /** The storage host loses what it has not flushed. */
   losePower(host: string): void {
-    const { mounts } = this.#world.disks;
-    for (const [dir, mount] of mounts) {
-      if (mount.host !== host) continue;
-      mount.end('its machine has lost power');
-      mounts.delete(dir);
-    }
     if (host !== this.host) return;
     for (const exporter of this.exporters) this.endExporter(exporter);
     for (const image of this.images.values()) {

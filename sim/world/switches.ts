@@ -32,6 +32,13 @@ export interface Rules {
   viewChecked: boolean;
   askServers: boolean;
   relay: boolean;
+  blocklist: boolean;
+  blocklistReadBack: boolean;
+  newOsdMap: boolean;
+  writerInConsensus: boolean;
+  writerInRegister: boolean;
+  laterTermSeen: boolean;
+  readerInRegister: boolean;
 }
 
 export const ALL_RULES: Rules = {
@@ -97,4 +104,18 @@ export const ALL_RULES: Rules = {
   askServers: true,
   /** A third agent relays the messages of two whose link is broken. */
   relay: true,
+  /** On Ceph, a successor blocklists the earlier writers. */
+  blocklist: true,
+  /** It reads the entries back, and accepts none that ends soon. */
+  blocklistReadBack: true,
+  /** Its client has an OSD map with these entries. */
+  newOsdMap: true,
+  /** A writer is recorded in the consensus before its first write. */
+  writerInConsensus: true,
+  /** It is recorded in the image's register, too. */
+  writerInRegister: true,
+  /** An agent that finds a writer of a later term in the register fences nobody. */
+  laterTermSeen: true,
+  /** A reader of a snapshot is recorded, so that it is blocklisted before the snapshot is removed. */
+  readerInRegister: true,
 };

@@ -13,6 +13,8 @@ export const TOPOLOGIES = [
   'local-async',
   'network-async',
   'network-quorum',
+  'ceph-async',
+  'ceph-quorum',
 ] as const;
 export type TopologyName = (typeof TOPOLOGIES)[number];
 
@@ -58,17 +60,19 @@ export const standbySpec = (random: Prng, hosts: readonly string[]): MemberSpec 
 });
 
 /**
- * A group on a network volume is one on shared storage with a storage host, as in the manifest.
+ * A group on a network volume or on Ceph is one on shared storage, as in the manifest.
  * @param name the kind of group, or null to let the seed choose.
  */
 export function drawTopology(seed: number, random: Prng, name: TopologyName | null): Topology {
   const group = drawGroup(
     random,
     new Prng(seed, 'timeout'),
-    name?.replace('network', 'shared') as TopologyName | undefined,
+    name?.replace(/network|ceph/, 'shared') as TopologyName | undefined,
   );
   const own = new Prng(seed, 'storage host');
   const isDrawn = own.chance(0.5) && group.spec.storage === 'shared';
+  if (name?.startsWith('ceph') ?? (isDrawn && new Prng(seed, 'ceph').chance(0.4)))
+    return { ...group, name: `ceph-${group.spec.commit}`, spec: { ...group.spec, isOnCeph: true } };
   if (!(name?.startsWith('network') ?? isDrawn)) return group;
   const host = own.chance(0.6) ? 'st' : own.pick(group.hosts);
   const votes = host === 'st' && own.chance(0.4);

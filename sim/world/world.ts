@@ -9,6 +9,7 @@ import { Clock } from '../kernel/clock.ts';
 import type { SimProcess } from '../kernel/process.ts';
 import { Prng } from '../kernel/prng.ts';
 import { ModelAgent } from '../model/agent.ts';
+import { Ceph } from './ceph.ts';
 import { Disks } from './disks.ts';
 import { StorageMachine } from './images.ts';
 import { Network } from './network.ts';
@@ -55,6 +56,8 @@ export class World {
   readonly memberHosts: readonly string[];
   /** The storage host; null unless the group is on a network volume. */
   readonly storage: StorageMachine | null;
+  /** Null unless the group is on Ceph. */
+  readonly ceph: Ceph | null;
   readonly keeper: (options: KeeperOptions) => ImageKeeper;
   readonly network: Network;
   readonly disks = new Disks();
@@ -103,6 +106,7 @@ export class World {
     this.voters = voters;
     this.memberHosts = memberHosts;
     this.storage = storageHost && new StorageMachine(this, storageHost);
+    this.ceph = spec.isOnCeph ? new Ceph(this) : null;
     this.keeper = options.keeper ?? ((given) => new ImageKeeper(given));
     this.addresses = Object.fromEntries(hosts.map((host) => [host, '127.0.0.1']));
     this.network = new Network(this.clock, new Prng(options.seed, 'network'), () =>

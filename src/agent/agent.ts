@@ -276,6 +276,7 @@ export class Agent {
       onChange: () => this.#reloadTls(),
     });
     this.volumes = new HostVolumes({
+      seen: (group) => this.decider.seen(group),
       ...common,
       background: (what, work) => this.#life.run(what, work),
     });

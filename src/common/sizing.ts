@@ -1,6 +1,6 @@
 /** Measures this machine for derived settings. Each size is read once, so that they stay. */
 import type { Place } from './place.ts';
-import { deriveSettings, sharingOf, type Capacity } from '../manifest/sizing.ts';
+import { deriveSettings, sharingOf, withCephImage, type Capacity } from '../manifest/sizing.ts';
 import type { DerivedSetting } from '../model/report.ts';
 import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
 import { volumeNamed } from '../contract/volumes.ts';
@@ -20,11 +20,15 @@ export class HostSizing {
   ): Promise<{ derived: DerivedSetting[]; servers: number }> {
     this.#memory ??= usableMemory();
     const sharing = sharingOf(spec, place.host);
+    const volume = place.storage === 'local' ? undefined : volumeNamed(spec, group.volume);
+    if (volume?.kind === 'ceph') {
+      const own = deriveSettings(group, sharing, { memory: this.#memory, disk: null });
+      return { derived: withCephImage(own, group, volume.size), servers: sharing.servers };
+    }
     // A volume has its own guards against filling up.
     if (group.memory === undefined && place.storage !== 'local')
       return { derived: [], servers: sharing.servers };
     // A volume with a size can grow, and a member's image does not show the volume's size.
-    const volume = place.storage === 'local' ? undefined : volumeNamed(spec, group.volume);
     const bytes = volume?.size ?? (volume?.traits.hasMemberImages ? 0 : await this.#diskOf(place));
     const servers = volume === undefined ? sharing.servers : serversOn(spec, volume.name);
     const disk: Capacity['disk'] = bytes > 0 ? { bytes, servers } : null;

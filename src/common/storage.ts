@@ -1,6 +1,6 @@
 /** Determines where a member's data are stored. Pure. */
 import type { ClusterSpec, GroupSpec, VolumeSpec } from '../model/spec.ts';
-import { volumesOf } from '../contract/volumes.ts';
+import { folderVolumesOf } from '../contract/volumes.ts';
 import { volumeSpecOf, type Located } from '../decide/group/on-volume.ts';
 import { type Place, placeOf } from './place.ts';
 
@@ -45,7 +45,7 @@ export function volumesHere(spec: ClusterSpec, remote: readonly string[]): Volum
       volume: member.volume ?? group.volume,
     })),
   );
-  return volumesOf(spec).filter((volume) => {
+  return folderVolumesOf(spec).filter((volume) => {
     if (volume.host !== null) return !remote.includes(volume.host);
     const users = members.filter((member) => member.volume === volume.name);
     return users.length === 0 || users.some((member) => !remote.includes(member.host));

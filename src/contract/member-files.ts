@@ -81,6 +81,25 @@ export const WAL_MARK = format({
 /** `fenced`: the term in which another member took over. */
 export const FENCE_MARK = format({ version: 1, schema: object({ term: number }) });
 
+/** `purpose` in the folder of an attachment on Ceph. It lasts until the machine is restarted. */
+export const CLIENT_PURPOSE = format({
+  version: 1,
+  schema: object({
+    address: text,
+    /** The size of the device. */
+    size: number,
+    /** Present for a replica's client. All others are writers. */
+    snapshot: optional(text),
+    /** The term in which the client was started. */
+    term: number,
+    /** The addresses that a writer has fenced. */
+    fenced: list(text),
+    /** Whether the folder in the image may be looked at as the member's own. */
+    isSettled: boolean,
+  }),
+});
+export type ClientPurpose = Decoded<typeof CLIENT_PURPOSE>;
+
 const lockOwner = object({
   /** The name of the pgorbit host whose agent started the process. */
   host: text,

@@ -54,6 +54,7 @@ const FEATURES = {
   'several-repositories': '0.5.0',
   /** Archivers fill the holes that uploads in progress have left, and readers know them. */
   'overtaking-uploads': '0.6.0',
+  ceph: '0.6.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

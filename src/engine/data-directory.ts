@@ -3,7 +3,7 @@
  * (system/account.ts).
  */
 import { join } from 'node:path';
-import { access, readlink, rm } from '../system/paths/fs.ts';
+import { access, readlink, rm, writeFile } from '../system/paths/fs.ts';
 import type { PromisedPosition, TimelineFork } from '../model/record.ts';
 import { bulkTask, task, type Account } from '../system/account.ts';
 import { allEnded } from '../system/all-ended.ts';
@@ -38,6 +38,7 @@ import { guardTablespacesTask, placeTablespacesTask, type SegmentEdit } from './
 import { forgetCarried } from './upgrade/carried.ts';
 import { reuseFiles, type ReuseOptions, type ReuseResult } from './upgrade/reuse.ts';
 import { historyOf, positionOnDisk, timelinesOf } from './wal-end.ts';
+import { readWholeWal, type WalNeeds, type WholeWal } from './whole-wal.ts';
 import { withReserve } from '../system/reserve.ts';
 
 /** The state of a data directory. */
@@ -130,6 +131,10 @@ export interface DataDirectory {
   syncReservations(): Promise<void>;
   /** Examines the WAL that a dead primary left here. @throws like readLeftWal() */
   leftWal(successor: Successor, signal: AbortSignal): Promise<LeftWal>;
+  /** Reads the WAL from the redo point on. @throws like readWholeWal() */
+  wholeWal(needs: WalNeeds, signal: AbortSignal): Promise<WholeWal>;
+  /** Creates the file `promote`, as `pg_ctl promote` does before it sends its signal. */
+  requestPromotion(): Promise<void>;
 }
 
 interface Place {
@@ -328,6 +333,14 @@ const left = task(
     readLeftWal(dataDir, successor, signal),
 );
 
+const wholeWal = task('whole-wal', ({ dataDir, ...needs }: Place & WalNeeds, { signal }) =>
+  readWholeWal(dataDir, needs, signal),
+);
+
+const requestPromotion = task('request-promotion', ({ dataDir }: Place) =>
+  writeFile(join(dataDir, 'promote'), '', { mode: 0o600 }),
+);
+
 /** Gives access to the data directory `path`, which belongs to `account`. */
 export function openDataDirectory(account: Account, path: string): DataDirectory {
   /** The path at which the last call of look() could read the data. */
@@ -408,6 +421,9 @@ export function openDataDirectory(account: Account, path: string): DataDirectory
     syncReservations: async () => account.run(forget, { dataDir: await at() }),
     leftWal: async (successor, signal) =>
       account.run(left, { dataDir: await at(), successor }, { signal }),
+    wholeWal: async (needs, signal) =>
+      account.run(wholeWal, { dataDir: await at(), ...needs }, { signal }),
+    requestPromotion: async () => account.run(requestPromotion, { dataDir: await at() }),
   };
 }
 

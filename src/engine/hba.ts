@@ -10,7 +10,11 @@ import { sealed } from './sealed-file.ts';
 import { coversAddress, parseRule, selectorOf } from './hba-rule.ts';
 import type { RoutedRules } from './routed-rules.ts';
 
+export const ROOT_MAP = 'pgorbit_root';
+
 export interface HbaInput {
+  /** The role as which only root logs in by the Unix socket, without a password, if ROOT_MAP says so. */
+  rootAs?: string | undefined;
   /** The account that replicas and archivers replicate with. */
   replicationUser: string;
   /** The other accounts that pgorbit's programs connect with. */
@@ -89,6 +93,8 @@ export function renderHba(input: HbaInput): string {
   // During an adoption, one superuser does everything.
   const onlyReplicates = !input.ownUsers.includes(input.replicationUser);
   if (onlyReplicates) add('local', 'all', replication, 'reject');
+  if (input.rootAs !== undefined)
+    add('local', 'all', quote(input.rootAs), 'peer', `map=${ROOT_MAP}`);
   add('local', 'all', own, scram);
   for (const address of near) {
     add(kind(address), 'replication', replication, address, scram);

@@ -3,16 +3,44 @@
  */
 import { relative } from 'node:path';
 import type { ClusterSpec, GroupSpec, MemberSpec, VolumeSpec } from '../model/spec.ts';
-import { volumeNamed, volumesOf } from '../contract/volumes.ts';
-import { type Problem, inKey, inValue, type Problems } from './problem.ts';
+import { VOLUME_TRAITS } from '../model/storage.ts';
+import { folderVolumesOf, volumeNamed, volumesOf } from '../contract/volumes.ts';
+import { type Problem, inKey, inValue, type Problems, valueAt } from './problem.ts';
 import { membersOf, type CheckInput, type GroupInput } from './check-input.ts';
 import { suggest } from './words.ts';
 
-export function* checkVolumes({ spec, isValid }: CheckInput): Problems {
+function* checkCeph({ spec, raw, isValid }: CheckInput, name: string): Problems {
+  const at = ['volumes', name];
+  for (const key of ['host', 'path', 'driver', 'compact'])
+    if (valueAt(raw, [...at, key]) !== undefined)
+      yield inKey([...at, key], `a volume on Ceph has no \`${key}\``, 'only `ceph` and `size`');
+  if (isValid(...at) && valueAt(raw, [...at, 'size']) === undefined)
+    yield inKey(
+      at,
+      `volume \`${name}\` is on Ceph, but has no size`,
+      '`size: 500GB`; an image takes only what is written to it',
+    );
+  if (spec.standbyOf !== undefined)
+    yield inKey(
+      ['standby_of'],
+      `a standby site can't use volume \`${name}\`, which ${VOLUME_TRAITS.ceph.refusals.site}`,
+      'other storage',
+    );
+}
+
+export function* checkVolumes(input: CheckInput): Problems {
+  const { spec, raw, isValid } = input;
   const earlier: VolumeSpec[] = [];
   for (const volume of volumesOf(spec)) {
     const path = ['volumes', volume.name, 'path'];
-    if (!isValid(...path)) continue;
+    if (volume.kind === 'ceph') yield* checkCeph(input, volume.name);
+    if (volume.kind === 'ceph' || !isValid(...path)) continue;
+    if (typeof valueAt(raw, path.slice(0, -1)) !== 'string' && valueAt(raw, path) === undefined)
+      yield inKey(
+        path.slice(0, -1),
+        '`path` is missing',
+        '`path: FOLDER`, or `ceph: { pool: NAME }`',
+      );
     const other = earlier.find(
       (one) => one.path === volume.path && mayBeOn(spec, one, volume.host),
     );
@@ -83,7 +111,7 @@ export function* checkOwnStorage({ spec, group, isValid }: GroupInput): Problems
         yield inValue(
           [...at, 'volume'],
           `volume \`${member.volume}\` ${refusal}`,
-          '`path: FOLDER`, or a volume without `host`',
+          '`path: FOLDER`, or a volume that is a folder on its machine',
         );
     }
     if (member.path === null || !isValid(...at, 'path')) continue;
@@ -120,7 +148,7 @@ export function* checkFolders({ spec, isValid }: CheckInput): Problems {
     const at = [...path, 'path'];
     if (folder === null || host === undefined || !isValid(...at)) continue;
     const overlaps = (other: string): boolean => holds(other, folder) || holds(folder, other);
-    const volume = volumesOf(spec).find(
+    const volume = folderVolumesOf(spec).find(
       (one) => overlaps(one.path) && mayBeOn(spec, one, member.host),
     );
     if (volume !== undefined) {
@@ -165,7 +193,7 @@ export function machineOf(address: string): string {
 /** Checks `wal` of groups and members. */
 export function* checkWal({ spec, isValid }: CheckInput): Problems {
   const data = [...membersOf(spec)].flatMap(({ member }) => member.path ?? []);
-  const volumes = volumesOf(spec).map(({ path }) => path);
+  const volumes = folderVolumesOf(spec).map(({ path }) => path);
   for (const group of Object.values(spec.groups))
     for (const member of [undefined, ...Object.values(group.members)]) {
       const { wal } = member ?? group;

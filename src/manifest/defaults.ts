@@ -12,6 +12,8 @@ import type {
 
 export const ENGINE: EngineSpec = { kind: 'postgres', version: null, bin: null };
 
+export const CEPH = { conf: '/etc/ceph/ceph.conf', user: 'pgorbit' } as const;
+
 export const VOLUME: Pick<VolumeSpec, 'driver' | 'size'> = { driver: 'auto', size: null };
 
 export const LOGS: LogSettings = { format: 'stderr', fileBytes: 64 * 1024 ** 2, keepFiles: 1 };

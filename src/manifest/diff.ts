@@ -238,10 +238,15 @@ function volumeChanges(b: VolumeSpec, a: VolumeSpec): Change[] {
       reason: `the data of the members are ${b.host === null ? 'in folders, not in images' : `on ${b.host}`}`,
       instead: `${b.host === null ? 'omit `host`' : `restore \`host: ${b.host}\``}; to move the data, set up a standby site on the new volume, and switch over to it`,
     }),
+    ...(['conf', 'user', 'keyring'] as const).flatMap((key) =>
+      compare(`ceph.${key}`, b.ceph?.[key] ?? 'none', a.ceph?.[key] ?? 'none'),
+    ),
     ...compare('compact', String(b.compact ?? false), String(a.compact ?? false)),
     ...compare('path', b.path, a.path, {
-      reason: 'the data of the members are in the old folder',
-      instead: 'restore the old path, or add another volume with the new path',
+      reason: `the data of the members are in the old ${b.ceph ? 'pool' : 'folder'}`,
+      instead: b.ceph
+        ? 'restore the old pool'
+        : 'restore the old path, or add another volume with the new path',
     }),
     ...compare(
       'driver',
@@ -262,8 +267,10 @@ function volumeChanges(b: VolumeSpec, a: VolumeSpec): Change[] {
           reason: 'a volume can grow, but not shrink',
           instead: `restore \`size: ${formatSize(b.size)}\``,
         };
+  // An NBD client learns the size of its device only when it connects.
+  const needs = a.traits.movesImage ? 'restart' : null;
   const grows = b.size !== null && a.size > b.size;
-  return [...changes, ...compare('size', from, formatSize(a.size), grows ? null : refusal)];
+  return [...changes, ...compare('size', from, formatSize(a.size), grows ? needs : refusal)];
 }
 
 function groupChanges(b: GroupSpec, a: GroupSpec, major: number | null): Change[] {
@@ -627,5 +634,5 @@ function fieldsOf(kind: Change['kind'], name: string, group: string | null = nul
 const memberDetail = (m: MemberSpec): string =>
   `${m.role} on ${m.host}${m.port === null ? '' : `, port ${m.port}`}${m.volume === null ? '' : `, volume ${m.volume}`}${m.path === null ? '' : `, ${m.path}`}`;
 const volumeDetail = (v: VolumeSpec): string =>
-  `${v.path}${v.host === null ? '' : ` on ${v.host}`}, driver ${v.driver}${v.size === null ? '' : `, ${formatSize(v.size)}`}`;
+  `${v.path}${v.host === null ? '' : ` on ${v.host}`}${v.ceph ? '' : `, driver ${v.driver}`}${v.size === null ? '' : `, ${formatSize(v.size)}`}`;
 const percent = (share: number): string => `${Number((share * 100).toFixed(4))}%`;

@@ -3,6 +3,7 @@
  * invalid parts, so that consistency can be checked even if the structure has errors. load.ts
  * returns a spec only if there are no errors.
  */
+import type { CephPool } from '../model/ceph.ts';
 import { resolve } from 'node:path';
 import { NOTIFY_FORMATS, type NotifyTarget } from '../model/notify.ts';
 import type {
@@ -26,7 +27,7 @@ import type {
   ClusterSpec,
 } from '../model/spec.ts';
 import { encodeVolume } from '../contract/volumes.ts';
-import { ARCHIVE, BACKUP, ENGINE, GROUP, LOGS, MEMBER, ROUTER, VOLUME } from './defaults.ts';
+import { CEPH, ARCHIVE, BACKUP, ENGINE, GROUP, LOGS, MEMBER, ROUTER, VOLUME } from './defaults.ts';
 import { plainSchedule } from './schedule.ts';
 import { parseCompression, parseDuration, parseRatio, parseSize } from './units.ts';
 import { OBJECT_STORE, roleOf } from './words.ts';
@@ -55,6 +56,9 @@ export function normalise(raw: unknown, baseDir: string): ClusterSpec {
   for (const one of Object.values(groups))
     if (mapping(mapping(manifest['groups'])[one.name])['workers'] === 'held')
       Object.assign(one, holdWorkers(one));
+  const volumes = each(manifest['volumes'], (name, value) => volume(name, value, baseDir));
+  for (const one of Object.values(groups))
+    if (one.storage === 'shared' && volumes[one.volume ?? '']?.ceph) one.isOnCeph = true;
   const needsCitus = Object.values(groups).some(({ usesCitus }) => usesCitus);
   return {
     cluster: text(manifest['cluster']) ?? '',
@@ -64,7 +68,7 @@ export function normalise(raw: unknown, baseDir: string): ClusterSpec {
     ...(typeof enforceHba === 'boolean' && { enforceHba }),
     engine: { ...engine(mapping(manifest['engine']), baseDir), ...(needsCitus && { needsCitus }) },
     hosts,
-    volumes: each(manifest['volumes'], (name, value) => volume(name, value, baseDir)),
+    volumes,
     groups,
   };
 }
@@ -136,13 +140,25 @@ function host(name: string, value: unknown): HostSpec {
   };
 }
 
+function cephPool(value: Mapping, baseDir: string): CephPool {
+  const keyring = text(value['keyring']);
+  return {
+    pool: text(value['pool']) ?? '',
+    conf: resolve(baseDir, text(value['conf']) ?? CEPH.conf),
+    user: text(value['user']) ?? CEPH.user,
+    ...(keyring !== undefined && { keyring: resolve(baseDir, keyring) }),
+  };
+}
+
 function volume(name: string, value: unknown, baseDir: string): StoredVolume {
   const full = mapping(value);
   const size = text(full['size']);
+  const ceph = full['ceph'] === undefined ? null : cephPool(mapping(full['ceph']), baseDir);
   return encodeVolume({
     name,
     host: text(full['host']) ?? null,
-    path: resolve(baseDir, text(value) ?? text(full['path']) ?? ''),
+    ...(ceph && { ceph }),
+    path: ceph ? `ceph:${ceph.pool}` : resolve(baseDir, text(value) ?? text(full['path']) ?? ''),
     driver: (text(full['driver']) as DriverName | 'auto' | undefined) ?? VOLUME.driver,
     size: size === undefined ? VOLUME.size : parseSize(size),
     ...(full['compact'] === true && { compact: true }),

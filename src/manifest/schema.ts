@@ -5,7 +5,7 @@
  */
 import { isIP } from 'node:net';
 import * as z from 'zod';
-import { ARCHIVE, ENGINE, GROUP, LOGS, MEMBER, VOLUME } from './defaults.ts';
+import { ARCHIVE, CEPH, ENGINE, GROUP, LOGS, MEMBER, VOLUME } from './defaults.ts';
 import { NAME, SETTING_NAME } from './names.ts';
 import { Notify } from './notify.ts';
 import { backupOf } from './schema-backup.ts';
@@ -97,36 +97,62 @@ const volumePath = path(
   'a folder',
   'The folder, absolute or relative to the manifest. It is created if it does not exist.',
 );
-const Volume = shortOrMapping(volumePath, 'a folder, or `{ host, path, driver, size }`', {
-  host: name('host')
-    .describe(
-      'The host that stores the volume and exports it over the network. The members may then be on any host. Default: all members are on one machine, and use the folder directly.',
-    )
+const cephName = (what: string) =>
+  z
+    .string({ error: what })
+    .regex(/^\w[\w.-]*$/, { error: `${what}, of letters, digits, _ . and -` });
+const cephFile = (of: string) =>
+  path('a file', of).refine((file) => !/[\s#;"\\$,]/.test(file), {
+    error: 'a path without spaces, and without # ; " \\ $ and commas, which Ceph reads differently',
+  });
+const Ceph = mapping('`{ pool, conf, user }`', {
+  pool: cephName('the name of a pool').describe(
+    'The pool, in which each group gets one RBD image.',
+  ),
+  conf: cephFile(`Ceph's configuration, on every host. Default ${CEPH.conf}.`).optional(),
+  user: cephName('the name of a user')
+    .refine((user) => !user.startsWith('client.'), { error: 'the name without `client.`' })
+    .describe(`Ceph's user, without \`client.\`. It needs \`profile rbd\`. Default ${CEPH.user}.`)
     .optional(),
-  path: volumePath,
-  driver: z
-    .enum(['auto', 'btrfs', 'reflink', 'copy'], { error: 'a driver' })
-    .describe(
-      `How members are cloned: btrfs (snapshots), reflink (XFS, OCFS2, NFS 4.2), copy (any file system, slow), or auto (the best one that works). Default ${VOLUME.driver}.`,
-    )
-    .optional(),
-  compact: z
-    .boolean({ error: 'true or false' })
-    .describe(
-      'On btrfs: rewrite a part of the most wasteful files before each round of reclones. Default false.',
-    )
-    .optional(),
-  size: z
-    .string({ error: 'a size with its unit: `10GB`' })
-    .refine((s) => parseSize(s) !== null, { error: 'a size in kB, MB, GB or TB: `10GB`' })
-    .refine((s) => (parseSize(s) ?? SMALLEST_VOLUME) >= SMALLEST_VOLUME, {
-      error: 'at least 512MB, which a new member and its WAL need',
-    })
-    .describe(
-      'Creates the volume in an image file of this size, which is allocated completely. Default: the folder is used as it is.',
-    )
-    .optional(),
-}).describe('A file system for all members of a group with shared storage.');
+  keyring: cephFile(
+    "The file with that user's key, on every host. Default: where Ceph looks for it, such as /etc/ceph/ceph.client.USER.keyring.",
+  ).optional(),
+}).describe('Puts the volume on Ceph, in place of `path`. The members may then be on any host.');
+const Volume = shortOrMapping(
+  volumePath,
+  'a folder, or `{ host, path, driver, size }`, or `{ ceph, size }`',
+  {
+    ceph: Ceph.optional(),
+    host: name('host')
+      .describe(
+        'The host that stores the volume and exports it over the network. The members may then be on any host. Default: all members are on one machine, and use the folder directly.',
+      )
+      .optional(),
+    path: volumePath.optional(),
+    driver: z
+      .enum(['auto', 'btrfs', 'reflink', 'copy'], { error: 'a driver' })
+      .describe(
+        `How members are cloned: btrfs (snapshots), reflink (XFS, OCFS2, NFS 4.2), copy (any file system, slow), or auto (the best one that works). Default ${VOLUME.driver}.`,
+      )
+      .optional(),
+    compact: z
+      .boolean({ error: 'true or false' })
+      .describe(
+        'On btrfs: rewrite a part of the most wasteful files before each round of reclones. Default false.',
+      )
+      .optional(),
+    size: z
+      .string({ error: 'a size with its unit: `10GB`' })
+      .refine((s) => parseSize(s) !== null, { error: 'a size in kB, MB, GB or TB: `10GB`' })
+      .refine((s) => (parseSize(s) ?? SMALLEST_VOLUME) >= SMALLEST_VOLUME, {
+        error: 'at least 512MB, which a new member and its WAL need',
+      })
+      .describe(
+        "Creates the volume in an image file of this size, which is allocated completely. Default: the folder is used as it is. On Ceph it is required, and is the size of each group's image.",
+      )
+      .optional(),
+  },
+).describe('A file system for all members of a group with shared storage.');
 
 const Member = shortOrMapping(role, 'a role, or `{ host, role, port }`', {
   host: name('host').optional(),

@@ -127,6 +127,20 @@ function deriveWalLimits(
   );
 }
 
+/** A successor replays the WAL since the last checkpoint with a cold cache, so its limit stays low. */
+export function withCephImage(
+  derived: readonly DerivedSetting[],
+  { settings }: Pick<GroupSpec, 'settings'>,
+  size: number,
+): DerivedSetting[] {
+  const image: Basis = [size, `the image of ${sizeText(size)}`];
+  const limits = [
+    part('max_wal_size', 10, image, 128 * MB, GB),
+    part('max_slot_wal_keep_size', 20, image, 256 * MB, 1024 * GB),
+  ];
+  return [...derived, ...unset(limits, settings)];
+}
+
 /** Replaces the limits of WAL by those that suit a disk of its own. */
 export const withWalDisk = (
   derived: readonly DerivedSetting[],

@@ -3,6 +3,7 @@
  * connections and time. Their code does it only through this object, so that the simulation can run
  * the same code on simulated machines (sim/model/machine.ts).
  */
+import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { mkdir, readdir, stat } from '../system/paths/fs.ts';
 import { noteAbandonment } from '../backup/restore/straighten.ts';
@@ -18,6 +19,7 @@ import {
   startPostgres,
   stopPostgres,
   suspendPostgres,
+  type Postmaster,
 } from '../engine/postmaster.ts';
 import { findWatchdogs, startWatchdog } from '../engine/watchdog.ts';
 import type { SqlTarget } from '../engine/sql.ts';
@@ -33,10 +35,13 @@ import { ifMissing, PgorbitError } from '../system/errors.ts';
 import { readTail, removeTree } from '../system/files.ts';
 import { knock, ping } from '../system/knock.ts';
 import type { OsUser } from '../system/os-user.ts';
-import { identify, sendSignal } from '../system/proc.ts';
+import { identify, isAlive, sendSignal } from '../system/proc.ts';
 import { reach } from '../system/reach.ts';
 import { makeSocketFolder } from '../system/socket-folder.ts';
-import { disownClone } from '../volume/data-folder.ts';
+import { CEPH_CLIENTS } from '../volume/ceph/client.ts';
+import { openImage } from '../volume/ceph/image.ts';
+import { OVERLAYS } from '../volume/ceph/overlays.ts';
+import { disownClone, hasLinkedTablespaces } from '../volume/data-folder.ts';
 import { ATTACHMENTS } from '../volume/network/attachment.ts';
 import { FENCE_FILE, readFenced, setFenced } from '../volume/fencemark.ts';
 import { guarded, reclaimLock } from '../volume/lock-guard.ts';
@@ -171,8 +176,16 @@ export const MACHINE = {
   /** The path at which PostgreSQL's user reaches a folder of the agent. */
   reach,
   disownClone,
-  /** The images of a network volume. */
+  hasLinkedTablespaces,
+  /** The images of a network volume, or of Ceph. */
   attachments: ATTACHMENTS,
+  ceph: {
+    openImage,
+    clients: CEPH_CLIENTS,
+    overlays: OVERLAYS,
+    /** Hexadecimal digits for a name that is never used again. */
+    unique: (): string => randomBytes(6).toString('hex'),
+  },
 
   // ------------------------------------------------------------------ its lock
 
@@ -257,6 +270,9 @@ export const MACHINE = {
   blockedChildOf,
   serverChildren,
   reachesServerSockets,
+  /** Makes the server look for the request of DataDirectory.requestPromotion(). */
+  signalPromotion: ({ id }: Postmaster): void =>
+    void (isAlive(id) && sendSignal(id.pid, 'SIGUSR1')),
   resumeProcess: (pid: number): void => void sendSignal(pid, 'SIGCONT'),
   openCgroup,
   async removeCgroup(name: string): Promise<void> {

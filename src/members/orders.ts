@@ -1,4 +1,5 @@
 /** What a member gets from its agent: its orders and its environment. */
+import type { CephPool } from '../model/ceph.ts';
 import type { Engine } from '../engine/find.ts';
 import type { Endpoint, Goal, MemberRecord } from '../model/record.ts';
 import type { LeaseGrant, Rivals, DerivedSetting } from '../model/report.ts';
@@ -58,6 +59,17 @@ export interface MemberEnvironment {
   progressed: () => void;
 }
 
+export interface CephOrders {
+  pool: CephPool;
+  size: number;
+  /** Whether this member is to have the image in this term. */
+  isHolder: boolean;
+  /** The addresses of GroupRecord.writers. */
+  writers: string[];
+  /** Those that are held for the members. */
+  snapshots: string[];
+}
+
 /** What the group's record and the manifest currently require of this member. */
 export interface Orders {
   /** The users' slots with which the primary of this term has begun. */
@@ -88,6 +100,8 @@ export interface Orders {
   isOnlyHost?: true;
   /** Omitted if connections are not encrypted. */
   tls?: MemberTls;
+  /** Present if the group's volume is on Ceph. */
+  ceph?: CephOrders;
   /** Present if the server enforces rules that routers or coordinators apply, too. */
   routed?: RoutedRules;
   /**

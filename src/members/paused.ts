@@ -26,6 +26,7 @@ const ALWAYS: ReadonlySet<string> = new Set([
   'mark-term',
   'set-up-accounts',
   'sync-slots',
+  'take-image',
   'follow',
   'tune',
 ]);

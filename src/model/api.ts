@@ -1,4 +1,5 @@
 /** The documents that the calls of the agents' API (common/api/calls) take and return. */
+import { imageStatus } from './ceph.ts';
 import type { ErrorReport } from '../system/errors.ts';
 import {
   type ArchiveReport,
@@ -294,7 +295,7 @@ export type UsedBytes = TypeOf<typeof usedBytes>;
 
 const volumeStatus = object({
   name: text,
-  driver: word<DriverName>(),
+  driver: word<DriverName | 'rbd'>(),
   /** Why this driver was chosen. */
   why: text,
   /** The storage host of a network volume; absent for other volumes. */
@@ -311,6 +312,9 @@ const volumeStatus = object({
     }),
   ),
   used: optional(described(usedBytes, 'only from `volume du`, and if the volume can clone')),
+  images: optional(
+    described(list(imageStatus), 'on Ceph, where `exclusive` is the size of an overlay'),
+  ),
   copies: optional(
     described(number, 'the used space by `df`, as a multiple of one member of each group'),
   ),

@@ -1,6 +1,7 @@
 /**
  * What the cluster has decided about a group. The agents' state holds one such document per group.
  */
+import { imageWriter } from './ceph.ts';
 import { errorReport } from './error.ts';
 import { timelineFork, walPosition } from './position.ts';
 import { abandoned, replacedData, restore } from './restore.ts';
@@ -246,6 +247,8 @@ const memberRecord = object({
    * until its WAL has been compared. Says what it would mean if it had more than the group.
    */
   unheard: optional(loss),
+  /** On Ceph: the snapshot under the member's overlay, while it is held for the member. */
+  snapshot: optional(text),
   /** The member's data that restores in place have replaced, oldest first. */
   replaced: optional(list(replacedData)),
   /** Present once the member was asked to prepare a restore, which may have left a folder. */
@@ -283,8 +286,8 @@ const promotion = object({
   catchUp: nullable(catchUp),
   /**
    * Where the WAL of a cleanly stopped predecessor ends. A candidate that has this position has
-   * everything, so the voters need not be asked. Null when the promises decide, and on shared
-   * storage.
+   * everything, so the voters need not be asked. On Ceph, the furthest position of the replicas and
+   * archives, which the image must have. Null when the promises decide, and on other volumes.
    */
   atLeast: nullable(walPosition),
   /**
@@ -478,6 +481,8 @@ export const groupRecord = object({
   /** Where each timeline that a promotion began forks from its parent, oldest first. */
   timelines: list(timelineFork),
   members: map(memberRecord),
+  /** On Ceph: the clients that may write to the image, as none of them is known to be fenced. */
+  writers: optional(list(imageWriter)),
   /** The number of removals of members that have begun so far. */
   removals: optional(number),
   /** Absent until a primary has had a slot of the users. */

@@ -1,6 +1,7 @@
 /** What an agent observes about a member and reports to the leading agent. */
 import type { ProblemCode } from '../system/event-kinds.ts';
 import { backupStatus } from './backups.ts';
+import { overlayReport, writerRequest } from './ceph.ts';
 import { diskReport } from './disk.ts';
 import { errorOrNull } from './error.ts';
 import { activity } from './live.ts';
@@ -142,6 +143,10 @@ export const memberReport = object({
   empty: boolean,
   /** Present while the member's image can't be attached, so that nothing is known of its data. */
   unattached: flag,
+  /** On Ceph: present while a new client of the member waits to be recorded. */
+  writer: optional(writerRequest),
+  /** On Ceph: present while the member has an overlay. */
+  overlay: optional(overlayReport),
   /** The value of `MemberRecord.restarts` that the running postgres was started for. */
   restarts: number,
   state: word<MemberState>(),

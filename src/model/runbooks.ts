@@ -17,6 +17,7 @@ export const RUNBOOKS = {
   'one-machine-is-lost': ['host-unreachable'],
   'a-link-is-broken': [],
   'too-many-connections': ['clients-refused', 'replicas-refused'],
+  'ceph-is-in-trouble': ['storage-slow', 'storage-full', 'tablespace-outside'],
   'no-writes': ['group-down', 'disk-stalled', 'commits-stalled', 'storage-silent', 'read-only'],
   'after-a-failover': ['failover', 'wal-lost'],
   'after-a-crash': ['server-crashed'],

@@ -4,6 +4,7 @@
  */
 import { accounts } from './accounts.ts';
 import { adoption } from './adoption.ts';
+import { cephPool, type CephPool } from './ceph.ts';
 import { databaseSpec, rolePasswords, roleSpec } from './declared.ts';
 import { notifyTarget } from './notify.ts';
 import {
@@ -71,12 +72,14 @@ const storedVolume = object({
   name: text,
   /** The host that stores the volume and exports it. Absent if all members can reach `path`. */
   host: optional(text),
-  /** An absolute path. */
+  /** Present if the volume is a pool of Ceph. */
+  ceph: optional(cephPool),
+  /** An absolute path. On Ceph, `ceph:POOL`, which only names the volume. */
   path: text,
   driver: oneOf('btrfs', 'reflink', 'copy', 'auto'),
   /**
    * Size in bytes of the image file, for a volume that pgorbit creates; null if the path is an
-   * existing file system.
+   * existing file system. On Ceph, the size of each group's image.
    */
   size: numberOrNull,
   /** True if a part of each primary is rewritten before each round of reclones. Absent otherwise. */
@@ -88,6 +91,7 @@ export type StoredVolume = TypeOf<typeof storedVolume>;
 export type VolumeSpec = Omit<StoredVolume, 'host'> & { traits: VolumeTraits } & (
     | { kind: 'shared'; host: null }
     | { kind: 'network'; host: string }
+    | { kind: 'ceph'; host: null; ceph: CephPool; size: number }
   );
 
 const memberSpec = object({
@@ -314,6 +318,8 @@ export const groupSpec = object({
   storage,
   /** The volume's name for `storage: shared`, else null. */
   volume: textOrNull,
+  /** Present if that volume is on Ceph. Read it with traitsOf(). */
+  isOnCeph: flag,
   commit,
   /** PostgreSQL settings by name. Values are written as in postgresql.conf, but without quotes. */
   settings: map(text),

@@ -4,7 +4,7 @@
  */
 import type { GroupSpec, VolumeSpec } from './spec.ts';
 
-/** A member's storage. A group on a network volume has `shared`, which has the same StorageTraits. */
+/** A member's storage. A group on any kind of volume has `shared`. */
 export type StorageKind = 'local' | VolumeSpec['kind'];
 
 export interface StorageTraits {
@@ -19,6 +19,11 @@ export interface StorageTraits {
   readsLeftWal: boolean;
   /** Whether diverged data are rewound. If not, a new clone is cheaper. */
   rewinds: boolean;
+  /**
+   * Whether the group's data are one image, which a new primary takes over, and of which the replicas
+   * read snapshots. No host has a folder of such a volume.
+   */
+  movesImage: boolean;
 }
 
 export interface VolumeTraits extends StorageTraits {
@@ -30,10 +35,16 @@ export interface VolumeTraits extends StorageTraits {
   /** Whether the volume is on the one machine of its members, and is lost with that machine. */
   isOnMembersMachine: boolean;
   /** The uses that the kind does not allow, each with the words that its error message needs. */
-  refusals: Partial<Record<'standby' | 'wal' | 'restore' | 'deltaRestore', string>>;
+  refusals: Partial<Record<'standby' | 'site' | 'wal' | 'restore' | 'deltaRestore', string>>;
 }
 
-const ON_VOLUME = { onVolume: true, needsLease: false, readsLeftWal: true, rewinds: false };
+const ON_VOLUME = {
+  onVolume: true,
+  needsLease: false,
+  readsLeftWal: true,
+  rewinds: false,
+  movesImage: false,
+};
 
 export const VOLUME_TRAITS: Readonly<Record<VolumeSpec['kind'], VolumeTraits>> = {
   shared: { ...ON_VOLUME, hasMemberImages: false, isOnMembersMachine: true, refusals: {} },
@@ -48,15 +59,40 @@ export const VOLUME_TRAITS: Readonly<Record<VolumeSpec['kind'], VolumeTraits>> =
       deltaRestore: 'it is on a network volume',
     },
   },
+  ceph: {
+    ...ON_VOLUME,
+    movesImage: true,
+    hasMemberImages: true,
+    isOnMembersMachine: false,
+    refusals: {
+      standby: 'is on Ceph, but a standby keeps its data on its own machine',
+      site: 'is on Ceph, where only a primary that accepts writes has the image',
+      wal: "on Ceph, a failover must find the primary's WAL in the image",
+      restore: "can't be restored onto Ceph",
+      deltaRestore: "it is on Ceph, where the image is the only copy of the group's data",
+    },
+  },
 };
 
 const TRAITS: Readonly<Record<StorageKind, StorageTraits>> = {
-  local: { onVolume: false, needsLease: true, readsLeftWal: false, rewinds: true },
+  local: {
+    onVolume: false,
+    needsLease: true,
+    readsLeftWal: false,
+    rewinds: true,
+    movesImage: false,
+  },
   ...VOLUME_TRAITS,
 };
 
 /** The properties of the storage of a group, or of a member's place. */
-export const traitsOf = ({ storage }: { storage: StorageKind }): StorageTraits => TRAITS[storage];
+export const traitsOf = ({
+  storage,
+  isOnCeph,
+}: {
+  storage: StorageKind;
+  isOnCeph?: true | undefined;
+}): StorageTraits => TRAITS[isOnCeph ? 'ceph' : storage];
 
 /** The folder below which a member is to keep its WAL; null for its data directory. */
 export const walRootOf = (group: GroupSpec, member: string): string | null =>

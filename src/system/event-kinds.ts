@@ -12,7 +12,8 @@ export const PROBLEM_CODES = [
   'wal-not-moved', 'workers-held', 'cron-jobs-failing', 'partial-copy', 'read-only-sessions',
   'commits-weakened', 'former-settings', 'settings-unreadable', 'setting-harmful',
   'setting-overridden', 'access-rule-invalid', 'password-unknown', 'slot-at-risk', 'slot-lost',
-  'slot-incomplete', 'slot-left-over', 'composite-values-stale',
+  'slot-incomplete', 'slot-left-over', 'composite-values-stale', 'storage-slow', 'storage-full',
+  'tablespace-outside',
 ] as const;
 export type ProblemCode = (typeof PROBLEM_CODES)[number];
 

@@ -12,7 +12,7 @@ import { bulkIfLarge } from '../system/many-files.ts';
 import { exists, syncFolder } from '../system/durable.ts';
 import { reach } from '../system/reach.ts';
 import { isOwnEntry } from './exclusion.ts';
-import { dropSourcesOwn, emptyData } from './folder-tasks.ts';
+import { dropSourcesOwn, emptyData, lookAtTablespaces } from './folder-tasks.ts';
 import { MARKER_FILE, withMemberFolder } from './marker.ts';
 import { giveTo } from '../system/os-user.ts';
 
@@ -78,3 +78,7 @@ export async function disownClone(dir: string, account: Account): Promise<string
   await syncFolder(dir);
   return account.run(dropSourcesOwn, { data: await dataIn(dir, account) });
 }
+
+/** Whether the data directory in `dir` has tablespaces elsewhere. */
+export const hasLinkedTablespaces = async (dir: string, account: Account): Promise<boolean> =>
+  account.run(lookAtTablespaces, { data: await dataIn(dir, account) });

@@ -18,12 +18,18 @@ export interface Opener {
   requireImages(): Promise<void>;
 }
 
+/**
+ * Where a new member's group gets its data: the cluster has them or has begun to create them, the
+ * group is added to a cluster that exists, or they are those of a lost cluster.
+ */
+export type GroupData = 'own' | 'new-group' | 'taken-over';
+
 /** Each `path` is the volume's. */
 export interface VolumeKind {
   /** The member's folder on the member's host. */
   memberDir(path: string, member: MemberId): string;
   /** Throws if this machine can't run the new member. It changes nothing. */
-  checkMember(path: string, member: MemberId): Promise<void>;
+  checkMember(volume: VolumeSpec, member: MemberId, data: GroupData): Promise<void>;
   /** Throws if this machine can't store the volume with these new members. It changes nothing. */
   checkStore?(path: string, added: readonly MemberId[]): Promise<void>;
   /** Mounts or creates the volume's `path` if necessary, before the agent opens it. */

@@ -105,7 +105,15 @@ export async function openVolume(
       cause: error,
     });
   });
-  const { driver: chosen, why } = await chooseDriver(root, wanted);
+  return volumeAt(root, await chooseDriver(root, wanted), account);
+}
+
+/** Like openVolume(), without trying the driver. It need work only in file systems below `root`. */
+export function volumeAt(
+  root: string,
+  { driver: chosen, why }: { driver: DriverName; why: string },
+  account: Account,
+): Volume {
   const driver = chosen === 'btrfs' ? btrfsDriver(account) : filesDriver(chosen, account);
   const inside = (dir: string): Promise<string> => insideOf(root, dir);
   const ownTablespaces = async (dir: string, signal?: AbortSignal): Promise<string[]> => {

@@ -10,6 +10,7 @@ export const QUICK = ['test/deployments.pg.test.ts', 'test/manual/readme.pg.test
 export const TOURS = [
   'src/engine/declared/plan',
   'test/tours/adopt-upgrade',
+  'test/tours/ceph',
   'test/tours/quorum',
   'test/tours/sites',
   'test/tours/backups',

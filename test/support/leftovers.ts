@@ -21,6 +21,7 @@ import {
 import { sleep } from '../../src/system/lifecycle.ts';
 import { ATTACHMENTS, attachmentsDir } from '../../src/volume/network/attachment.ts';
 import { exportersIn, killExporters } from '../../src/volume/network/exporter.ts';
+import { signalCeph } from '../ceph/ceph.ts';
 import { runProgram } from './program.ts';
 import { quit } from '../../src/engine/testing/quit.ts';
 import { keptFolderIn } from '../../src/common/process/keeper.ts';
@@ -98,6 +99,7 @@ export async function clearLeftovers(
   for (const { id } of await findPostmasters([folder, ...volumes])) await kill(id, 'postmaster');
   for (const attachment of attachmentsOf(folder)) await ATTACHMENTS.forget(attachment);
   killExporters(folder);
+  await signalCeph(join(folder, 'ceph'), 'SIGKILL');
   while (exportersIn(folder).length > 0) await sleep(10);
   const loops = loopsBelow(folder);
   for (const mount of await mountsOf(folder, loops)) await unmount(mount);

@@ -35,7 +35,7 @@ export function tasksFor(id: string, changes: readonly Change[], spec: ClusterSp
       id: `restart-${id}-${group}`,
       kind: 'restart',
       group,
-      all: changes.some((change) => restartsAll(change, group)),
+      all: changes.some((change) => restartsAll(change, group, spec.groups[group]!.volume)),
       ...(members.length > 0 && { members }),
       primaryFirst: primaryFirst(changes, group),
     };

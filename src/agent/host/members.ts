@@ -31,7 +31,7 @@ import type { MemberTls, Orders } from '../../members/orders.ts';
 import { clearDrill, drill } from '../../members/postgres/drill.ts';
 import { detachmentFrom } from '../../members/postgres/detachment.ts';
 import { detach } from '../../members/postgres/steps/detach.ts';
-import { ordersInRecord, stopsItsPrimary } from './record-orders.ts';
+import { cephOrders, ordersInRecord, stopsItsPrimary } from './record-orders.ts';
 import type { Place } from '../../common/place.ts';
 import { placeIn } from '../../common/storage.ts';
 import { volumeOf, volumeSpecOf } from '../../decide/group/on-volume.ts';
@@ -371,6 +371,7 @@ export class HostMembers {
     const engine = await this.#engines.find(engineOf(spec, record));
     if (!this.#running.has(key)) await this.#options.placed();
     const routed = routedRules(spec, group);
+    const volume = volumeSpecOf(spec, group, member);
     const orders: Orders = {
       engine,
       goal: goalOf(member, stopped),
@@ -390,6 +391,7 @@ export class HostMembers {
       ...(hasOneHost(this.#options.view) && { isOnlyHost: true }),
       tls: this.#tlsOf(group, spec.hosts[member.host]?.address ?? '', engine.major, routed),
       ...(routed && { routed }),
+      ...(volume?.kind === 'ceph' && { ceph: cephOrders(volume, record, member.name) }),
     };
     if (record.copyOf !== undefined && member.goal.kind === 'create') {
       const gtm = groups.get(record.copyOf)?.record;
@@ -666,7 +668,7 @@ export class HostMembers {
     }
     const wanted = volumeSpecOf(spec, group, member);
     const volume = await (wanted?.traits.hasMemberImages
-      ? volumes.openFolder(attachmentsDir(spec.cluster, clusterId, host))
+      ? volumes.openFolder(attachmentsDir(spec.cluster, clusterId, host), wanted.traits.movesImage)
       : volumes.open(name));
     const storage = wanted?.host != null && { storageHost: storageHostAt(wanted.host, clientOf) };
     return { place: placeAt(volume.path), volume, ...storage };

@@ -1,9 +1,10 @@
 /** The part of a member's orders that follows from its group's record. Pure. */
 import { commitsAwaitReplica, upgradeToFollow } from '../../decide/group/upgrade-followers.ts';
-import type { Orders } from '../../members/orders.ts';
+import { holderOf } from '../../decide/group/ceph.ts';
+import type { CephOrders, Orders } from '../../members/orders.ts';
 import { pauseOf } from '../../members/paused.ts';
 import type { StatusDocument } from '../../model/api.ts';
-import type { GroupSpec } from '../../model/spec.ts';
+import type { GroupSpec, VolumeSpec } from '../../model/spec.ts';
 import { traitsOf } from '../../model/storage.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
 import { purposeOf } from '../../model/upgrade.ts';
@@ -31,6 +32,18 @@ export const ordersInRecord = (
   ...(record.operation?.kind === 'switchover' && { successor: record.operation.to }),
   ...(record.operation?.kind === 'switchover' &&
     record.operation.awaitsTransactions && { awaitsTransactions: true }),
+});
+
+export const cephOrders = (
+  { ceph: pool, size }: Pick<Extract<VolumeSpec, { kind: 'ceph' }>, 'ceph' | 'size'>,
+  record: GroupRecord,
+  member: string,
+): CephOrders => ({
+  pool,
+  size,
+  isHolder: holderOf(record) === member,
+  writers: (record.writers ?? []).map(({ address }) => address),
+  snapshots: Object.values(record.members).flatMap(({ snapshot }) => snapshot ?? []),
 });
 
 /** Whether the followers of a stopped cluster can expect a last checkpoint, and need it. */

@@ -3,14 +3,18 @@
  * watched for free space: by the leading agent, or by the storage host of a network volume, which the
  * leading agent asks.
  */
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
+import type { ImageStatus } from '../../model/ceph.ts';
+import { traitsOf } from '../../model/storage.ts';
+import { openImage } from '../../volume/ceph/image.ts';
+import { cephVolumeStatus, fullestOf } from './ceph-volumes.ts';
 import { mkdir } from '../../system/paths/fs.ts';
 import type { VolumeStatus } from '../../model/api.ts';
 import type { ClusterView } from '../documents.ts';
 import { exists } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { volumeOf } from '../../decide/group/on-volume.ts';
-import type { GroupUsage } from '../../decide/group/context.ts';
+import type { GroupUsage, Seen } from '../../decide/group/context.ts';
 import { groupUsage } from '../../decide/group/sharing.ts';
 import { isMeasurementDue } from '../../volume/pace.ts';
 import { volumeMemberDir } from '../../system/home.ts';
@@ -34,7 +38,7 @@ import {
   isWasteful,
   itemize,
 } from '../../volume/itemize.ts';
-import { openVolume, type Volume } from '../../volume/volume.ts';
+import { openVolume, volumeAt, type Volume } from '../../volume/volume.ts';
 import type { ImageRecord } from '../../contract/member-files.ts';
 import type { VolumeSpec } from '../../model/spec.ts';
 import { volumeNamed } from '../../contract/volumes.ts';
@@ -74,6 +78,8 @@ export interface HostVolumesOptions {
   host: string;
   clientOf: (host: string) => RpcClient;
   view: ClusterView;
+  /** The members' last reports, if this is the leading agent. */
+  seen: (group: string) => Readonly<Record<string, Seen>>;
   tell: (event: EventDraft) => void;
   log: Log;
   now: () => number;
@@ -171,9 +177,12 @@ export class HostVolumes {
   /**
    * Opens the folder of members that have storage of their own, and creates it if it is missing.
    * The data of such members are copied, never cloned.
+   * @param hasXfs whether each member has a file system below it that can clone
    */
-  async openFolder(path: string): Promise<Volume> {
+  async openFolder(path: string, hasXfs = false): Promise<Volume> {
     await mkdir(path, { recursive: true, mode: 0o755 });
+    if (hasXfs)
+      return volumeAt(path, { driver: 'reflink', why: 'it is XFS' }, this.#options.account);
     return openVolume(path, 'copy', this.#options.account);
   }
 
@@ -187,13 +196,36 @@ export class HostVolumes {
   }
 
   /** Measures a volume, and also explains the space that its members do not occupy. */
-  itemize(name: string): Promise<VolumeStatus> {
-    return this.#measure(name, true);
+  async itemize(name: string): Promise<VolumeStatus> {
+    const spec = this.#specOf(name);
+    if (spec.kind !== 'ceph') return this.#measure(name, true);
+    const status = this.measured(name);
+    if (status?.images === undefined)
+      throw new PgorbitError('volume-failed', `no member has attached an image of volume ${name}`, {
+        hint: '`pgorbit status` shows why',
+      });
+    const images: ImageStatus[] = [];
+    for (const one of status.images) {
+      const image = openImage(spec.ceph, basename(one.name));
+      images.push({ ...one, stored: await image.storedBytes({ timeoutMs: MEASURE_MS }) });
+    }
+    const stored = images.reduce((sum, one) => sum + one.stored!, 0);
+    return { ...status, images, copies: Math.round((100 * stored) / status.bytes.shared) / 100 };
   }
 
   /** The last measurement. */
   measured(name: string): VolumeStatus | null {
-    return this.#measured.get(name)?.status ?? null;
+    const { view, seen } = this.#options;
+    const spec = view.cluster?.document.spec;
+    const volume = volumeNamed(spec, name);
+    if (volume?.kind !== 'ceph') return this.#measured.get(name)?.status ?? null;
+    const groups = [...view.groups.values()]
+      .filter(({ record }) => spec!.groups[record.group]?.volume === name)
+      .map(({ record }) => ({
+        record,
+        reportOf: (member: string) => seen(record.group)[member]?.report,
+      }));
+    return cephVolumeStatus(spec!.cluster, volume, groups);
   }
 
   /** Gets the status of a volume from its storage host. */
@@ -303,6 +335,7 @@ export class HostVolumes {
 
   /** Whether the volume was never measured, or a member has left or has got new data since. */
   #hasChanged(name: string): boolean {
+    if (this.#specOf(name).traits.movesImage) return false;
     const measured = this.#measured.get(name)?.status.members;
     if (measured === undefined) return true;
     const isMeasured = ({ member, incarnation }: OnVolume): boolean =>
@@ -327,6 +360,11 @@ export class HostVolumes {
     for (const name of this.#names()) {
       try {
         if (which === 'stored' && this.#specOf(name).host !== this.#options.host) continue;
+        if (this.#specOf(name).traits.movesImage) {
+          const { images } = this.measured(name) ?? {};
+          if (images) this.#tellLevel(name, judgeSpace({ ...fullestOf(images), ballast: 0 }));
+          continue;
+        }
         const elsewhere = this.#storedElsewhere(name);
         if (elsewhere !== null) {
           await this.#fetch(elsewhere, name, this.#hasChanged(name), ASK_MS);
@@ -377,12 +415,17 @@ export class HostVolumes {
         isFilling: sentence !== null,
       };
     }
-    const before = this.#levels.get(name) ?? 'ok';
-    this.#levels.set(name, level);
     const room = space.free + space.ballast;
     const taken = Math.max(0, (this.#traffic.get(name)?.room ?? room) - room);
     this.#traffic.set(name, { room, written: this.written(name) + taken });
-    if (level === before) return room;
+    this.#tellLevel(name, { level, sentence });
+    return room;
+  }
+
+  #tellLevel(name: string, { level, sentence }: ReturnType<typeof judgeSpace>): void {
+    const before = this.#levels.get(name) ?? 'ok';
+    this.#levels.set(name, level);
+    if (level === before) return;
     const { tell } = this.#options;
     if (sentence !== null)
       tell({
@@ -391,7 +434,6 @@ export class HostVolumes {
         message: `volume ${name}: ${sentence}`,
       });
     else tell({ level: 'info', kind: 'volume-space', message: `volume ${name} has room again` });
-    return room;
   }
 
   /** What the members of a group occupy, by the last measurement. */
@@ -401,7 +443,9 @@ export class HostVolumes {
     if (spec === undefined || status === null) return null;
     // The ballast counts as used here, which leaves a margin until a clone would be refused.
     const { level } = judgeSpace({ ...status.bytes, ballast: 0 });
-    const usage = groupUsage(status, Object.keys(spec.members), level === 'ok' || level === 'warn');
+    // An overlay takes nothing from the image.
+    const hasRoom = level === 'ok' || level === 'warn' || traitsOf(spec).movesImage;
+    const usage = groupUsage(status, Object.keys(spec.members), hasRoom);
     if (usage?.hasSnapshots !== true || this.#specOf(status.name).compact !== true) return usage;
     const before = this.#compacted.get(group);
     const isRoundOver = [...this.#replicasOf(group)].every(

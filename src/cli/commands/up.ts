@@ -9,6 +9,7 @@ import {
 } from '../../common/client/admin.ts';
 import { applyManifest } from '../../control/change/change.ts';
 import { chooseDemoVolume, DEMO, demoInput } from '../../control/change/demo.ts';
+import { takeOverOf } from '../../control/change/take-over.ts';
 import { finishDestroys } from '../../control/machine/destroy.ts';
 import {
   decodeInput,
@@ -45,6 +46,8 @@ interface Options {
   dryRun?: boolean;
   restart?: boolean;
   willReindex?: boolean;
+  takeOver?: boolean;
+  force?: boolean;
 }
 
 const DEFAULT_FILE = 'pgorbit.yaml';
@@ -57,11 +60,17 @@ export const define: Define = (command) => {
     )
     .option('--dry-run', 'print what would change, and change nothing')
     .option('--no-restart', 'do not restart members if a changed setting requires it')
-    .option('--will-reindex', 'accept a build of PostgreSQL that sorts text in another order');
+    .option('--will-reindex', 'accept a build of PostgreSQL that sorts text in another order')
+    .option('--take-over', 'continue with the images on Ceph of a cluster whose machines are lost')
+    .option('--force', 'with --take-over: also if its primary is still alive');
   command.example('pgorbit up\npgorbit up shop.yaml --dry-run');
   command.run<Options>(async (context, [operand], options) => {
     const started = performance.now();
     const dryRun = options.dryRun === true;
+    if (options.force && !options.takeOver)
+      throw new PgorbitError('usage', '--force goes only with --take-over', {
+        hint: 'leave it out',
+      });
     const requireRemoved = dryRun ? null : await finishDestroys(context);
     const file = operand ?? (await defaultFile(context));
     const joined = file === undefined ? await joinedAgents(context) : [];
@@ -93,6 +102,9 @@ export const define: Define = (command) => {
       dryRun,
       restart: options.restart !== false,
       willReindex: options.willReindex,
+      takeOver: options.takeOver
+        ? takeOverOf(context, manifest.spec, options.force === true)
+        : undefined,
       demo: demo ? await chooseDemoVolume(context.home) : null,
       awaitHosts: true,
     });

@@ -9,6 +9,7 @@ import {
   measureVolumes,
   reclaimVolumes,
 } from '../../control/machine/volumes.ts';
+import { growOnCeph } from '../../control/machine/ceph.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { imageFileOf } from '../../volume/image-record.ts';
 import { renderVolume } from '../print/status.ts';
@@ -124,11 +125,16 @@ function reclaim(command: Command): void {
 
 function grow(command: Command): void {
   command
-    .argument('<path>', 'where the volume is mounted, or its image file')
+    .argument('<path>', 'where the volume is mounted, its image file, or the name of one on Ceph')
     .requiredOption('-s, --size <size>', 'its new size, such as 20GB');
   command.example('pgorbit volume grow /srv/pgorbit --size 20GB');
   command.run<{ size: string }>(async (context, [path = ''], options) => {
     const size = parseSize(options.size, '--size');
+    const grown = path.includes('/') ? null : await growOnCeph(context, path, size);
+    if (grown !== null) {
+      context.out.text(`Each image of volume ${grown.volume} has ${formatBytes(size)} now.\n`);
+      return context.out.document(grown);
+    }
     const record = await growVolume(context, resolve(context.cwd, path), size);
     context.out.text(`${record.mountPoint} has ${formatBytes(record.size)} now.\n`);
     context.out.document(record);

@@ -351,7 +351,38 @@ function lagOf({ lagBytes, lagMs }: Pick<MemberStatus, 'lagBytes' | 'lagMs'>): s
 }
 
 /** Formats the disk usage of a volume, for `status` and `volume du`. */
+function renderImages(
+  { name, images = [], members, copies, warning }: VolumeStatus,
+  style: Style,
+): string {
+  const lines = images.flatMap(({ name: image, total, free, stored, snapshots }) => [
+    `Volume ${style.bold(name)}: the image ${image} on Ceph\n`,
+    `  ${formatBytes(total - free)} of ${formatBytes(total)} used, ${formatBytes(free)} free\n`,
+    stored === undefined
+      ? ''
+      : `  with its snapshots, it takes ${formatBytes(stored)} in Ceph before replication\n`,
+    snapshots.length === 0
+      ? ''
+      : renderTable(
+          snapshots.flatMap((one) => one.members.map((member) => ({ member, snapshot: one.name }))),
+          ({ member, snapshot }) => {
+            const bytes = members.find((one) => one.name === member)?.exclusive;
+            return {
+              replica: member,
+              overlay: { right: bytes === undefined ? '-' : formatBytes(bytes) },
+              snapshot,
+            };
+          },
+          '  ',
+        ),
+  ]);
+  if (copies !== undefined) lines.push(`  in Ceph, that is ${copies} copies of the data\n`);
+  if (warning !== null) lines.push(`  ${style.yellow('!')} ${warning}\n`);
+  return lines.join('');
+}
+
 export function renderVolume(volume: VolumeStatus, style: Style): string {
+  if (volume.images !== undefined) return renderImages(volume, style);
   const { bytes } = volume;
   const used = bytes.total - bytes.free;
   const lines = [

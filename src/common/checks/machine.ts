@@ -43,6 +43,8 @@ export interface CheckInput {
   clusterId: string | null;
   /** For a new cluster: the one whose data it gets, and whose build it takes if that is here. */
   origin?: string | undefined;
+  /** For a new cluster: whether it takes the images of a lost one over. */
+  takesOver?: boolean | undefined;
   before: ClusterSpec | null;
   after: ClusterSpec;
   /** The hosts to check. */
@@ -186,7 +188,7 @@ async function checkMember(
   input: CheckInput,
   member: { group: string; member: string; host: string; address: string; port: number | null },
 ): Promise<void> {
-  const { home, after, clusterId } = input;
+  const { home, before, after, clusterId } = input;
   if (member.port !== null)
     await requireFree(`member ${member.member}`, member.address, member.port);
   const group = after.groups[member.group];
@@ -196,7 +198,9 @@ async function checkMember(
   const place = placeIn(home, clusterId ?? '', after, group, wanted);
   const volume = volumeSpecOf(after, group, wanted);
   // The free space of volumes is checked by checkVolume().
-  if (volume !== undefined) return VOLUME_KINDS[volume.kind].checkMember(volume.path, place);
+  const isAdded = before !== null && before.groups[group.name] === undefined;
+  const data = input.takesOver ? 'taken-over' : isAdded ? 'new-group' : 'own';
+  if (volume !== undefined) return VOLUME_KINDS[volume.kind].checkMember(volume, place, data);
   const { dir } = place;
   await readOwnMarker(dir, place);
   const there = await nearestFolder(dir);

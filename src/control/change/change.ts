@@ -296,7 +296,7 @@ async function change(
       const follower =
         accepted.id === null ? null : followerOf(control, cluster, accepted.id, deadline);
       // The lock is given up for a change that may take long, so that it can be corrected.
-      if (plan.remote.every((host) => cluster!.hosts.includes(host)))
+      if (plan.remote.every((host) => cluster!.hosts.includes(host)) && !options.takeOver)
         await follower?.until(({ stuck, phase }) => stuck || phase === 'drain');
       return { accepted, rest: { plan, deadline, follower } };
     });
@@ -306,6 +306,7 @@ async function change(
     if (begun.rest === null) return { ...effects, status: await open.status() };
     const { plan, deadline, follower } = begun.rest;
     if (options.awaitHosts === true) await awaitHosts(control, open, plan.remote, deadline);
+    await options.takeOver?.repositories(open, deadline);
     const ended = (await follower?.until()) ?? null;
     if (ended === null) progress.step('wait until every member is healthy');
     await locked(() => tidyUp(control, open, { ...plan.manifest, text }, ended)).catch(

@@ -25,6 +25,7 @@ import type { Plan } from '../plan/change.ts';
 import { checkFounding } from '../sites/found-site.ts';
 import { refuseHalfRescued } from '../sites/rescue-file.ts';
 import type { DemoVolume } from './demo.ts';
+import type { TakeOver } from './take-over.ts';
 import type { Manifest } from './manifest.ts';
 import type { ClusterFile } from '../../contract/home.ts';
 import { hostPort } from '../../system/host-port.ts';
@@ -37,6 +38,8 @@ export interface Beginnings {
   demo?: DemoVolume | null;
   /** Set for a new cluster whose first member already has data. */
   seed?: Seed;
+  /** Set for a new cluster that continues with the images of a lost one on Ceph. */
+  takeOver?: TakeOver | undefined;
 }
 
 /**
@@ -66,7 +69,7 @@ interface Seed {
 export async function checkHere(
   control: Control,
   { present, manifest: { spec }, before, remote, selfSufficient }: Plan,
-  { seed, demo = null }: Beginnings,
+  { seed, demo = null, takeOver }: Beginnings,
 ): Promise<string[]> {
   if (selfSufficient) return [];
   // A new cluster needs certificates next.
@@ -76,6 +79,7 @@ export async function checkHere(
     home: control.home,
     clusterId: present.file?.clusterId ?? seed?.clusterId ?? null,
     origin: before === null ? (seed?.origin ?? spec.standbyOf) : undefined,
+    takesOver: takeOver !== undefined,
     before,
     after: spec,
     hosts,
@@ -88,6 +92,7 @@ export async function checkHere(
   });
   refuseAll(problems);
   if (before === null) {
+    await takeOver?.check();
     await checkFounding(control, spec, major!);
     // Pin the major version, so that all hosts keep using it even if a newer one is installed later.
     if (spec.engine.bin === null) spec.engine.version = major;
@@ -129,6 +134,7 @@ export async function prepareHere(
   }
   step('volumes');
   await makeVolumes(control, spec.cluster, plan.before);
+  if (plan.before === null) await options.takeOver?.images(file.clusterId);
   // Without a manifest, an agent leaves the data alone, so it can load while they are written. If it
   // fails, or dies during a long restore, it is started again below.
   if (seed?.prepare !== undefined)

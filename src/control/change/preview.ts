@@ -124,7 +124,7 @@ function membersOf({ manifest, before, changes, present }: Plan): Preview['membe
         pending.includes(member) ||
         changes.some(
           (one) =>
-            restartsAll(one, group) ||
+            restartsAll(one, group, spec.volume) ||
             (one.needs === 'restart' && one.group === group && one.name === member),
         );
       return restarts || reloads ? { group, member, needs: restarts ? 'restart' : 'reload' } : [];

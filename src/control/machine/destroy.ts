@@ -18,7 +18,7 @@ import { routersDir } from '../../members/router/runner.ts';
 import { feedFolder } from '../../topology/lines.ts';
 import { errnoOf, hasCode, PgorbitError, toReport } from '../../system/errors.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
-import { volumesOf } from '../../contract/volumes.ts';
+import { folderVolumesOf, volumesOf } from '../../contract/volumes.ts';
 import { adminDir, clusterDir, enginesDir, hostDir, manifestFile } from '../../system/home.ts';
 import { destroyImage } from '../../volume/image.ts';
 import { imageFileOf, readImageRecord } from '../../volume/image-record.ts';
@@ -28,6 +28,7 @@ import { releaseBallast } from '../../volume/space.ts';
 import { openVolume } from '../../volume/volume.ts';
 import { withLock } from '../change/lock.ts';
 import { leaveSite } from '../sites/sites.ts';
+import { destroyImages } from './ceph.ts';
 import { memberDirs, ownDirs, refuseOtherContainers, stopCluster } from './stop.ts';
 import { refuseOnFormerHost, refuseOnJoinedHost } from './whole-cluster.ts';
 import { AGENT_CONFIG, type ClusterFile } from '../../contract/home.ts';
@@ -144,11 +145,12 @@ export async function destroyCluster(control: Control, cluster: string): Promise
     kept.push(
       `what the members on host ${host} stored there: delete PGORBIT_HOME/${cluster} on its machine, and the folder ${cluster} on any volume there`,
     );
+  await destroyImages(control, spec, file, kept);
   progress.step('remove data directories');
   await clearScratch(home, await postgresAccount());
   const volumes = [
     ...new Set([
-      ...volumesOf(spec)
+      ...folderVolumesOf(spec)
         .filter(({ host }) => !file.remote.some((agent) => agent.host === host))
         .map((volume) => volume.path),
       ...made.images.map((image) => image.path),

@@ -34,9 +34,10 @@ async function specInForce(control: Control, name: string): Promise<ClusterSpec>
   return (known ?? (await withNamedCluster(control, name, (one) => one.document()))).spec;
 }
 
-export async function checkRepositories(control: Control): Promise<Omit<Finding, 'what'>> {
-  const archives = new Map<string, ArchiveSettings>();
+/** The specs of all clusters that this machine has a part in. */
+export async function specsHere(control: Control): Promise<ClusterSpec[]> {
   const agents = await listAgents(control.home);
+  const specs: ClusterSpec[] = [];
   for (const name of new Set([
     ...(await listClusters(control.home)),
     ...agents.map((one) => one.cluster),
@@ -44,9 +45,18 @@ export async function checkRepositories(control: Control): Promise<Omit<Finding,
     const spec = await specInForce(control, name).catch(
       async () => (await readApplied(control.home, name))?.spec,
     );
-    for (const archive of Object.values(spec?.groups ?? {}).flatMap(archivesOf))
-      archives.set(archive.to, archive);
+    if (spec != null) specs.push(spec);
   }
+  return specs;
+}
+
+export async function checkRepositories(
+  control: Control,
+  specs: readonly ClusterSpec[],
+): Promise<Omit<Finding, 'what'>> {
+  const archives = new Map<string, ArchiveSettings>();
+  for (const archive of specs.flatMap(({ groups }) => Object.values(groups).flatMap(archivesOf)))
+    archives.set(archive.to, archive);
   // The agents do not get the key from the environment either.
   const plain = { ...control, env: { ...control.env, PGORBIT_BACKUP_KEY_FILE: undefined } };
   let lowSpace: Omit<Finding, 'what'> | null = null;

@@ -28,7 +28,8 @@ import { formatBytes } from '../../common/units.ts';
 import { NEWEST_BY_DEFAULT, SUPPORTED } from '../../model/versions.ts';
 import { citusIn, howToInstallCitus } from '../../engine/citus.ts';
 import { faultOf, findPgBouncer, HOW_TO_INSTALL } from '../../engine/pgbouncer.ts';
-import { checkRepositories } from './diagnose-backups.ts';
+import { checkCeph } from './ceph.ts';
+import { checkRepositories, specsHere } from './diagnose-backups.ts';
 import { checkMemory } from './diagnose-memory.ts';
 import { checkNames } from './diagnose-names.ts';
 import { obstacleTo } from '../../volume/network/needs.ts';
@@ -48,6 +49,8 @@ export async function diagnose(control: Control): Promise<Finding[]> {
   const { home, env } = control;
   let read: Promise<StatusDocument[]> | undefined;
   const statuses = (): Promise<StatusDocument[]> => (read ??= readStatuses(control));
+  let known: ReturnType<typeof specsHere> | undefined;
+  const specs = (): ReturnType<typeof specsHere> => (known ??= specsHere(control));
   const checks: [string, () => Promise<Result>][] = [
     ['Node', node],
     ['home', () => folder(home)],
@@ -62,6 +65,7 @@ export async function diagnose(control: Control): Promise<Finding[]> {
     ['copy on write', () => clones(home)],
     ['image volumes', images],
     ['network volumes', networkVolumes],
+    ['Ceph', async () => checkCeph(await specs())],
     ['memory', () => checkMemory(home)],
     ['/dev/shm', shm],
     ['disk', () => disk(home)],
@@ -70,7 +74,7 @@ export async function diagnose(control: Control): Promise<Finding[]> {
     ['host names', () => checkNames(control)],
     ['clocks', async () => clocks(await statuses())],
     ['certificates', () => certificates(home)],
-    ['repositories', () => checkRepositories(control)],
+    ['repositories', async () => checkRepositories(control, await specs())],
     ['psql', () => psql(env)],
   ];
   const findings: Finding[] = [];

@@ -265,7 +265,10 @@ export async function checkVolumes(
 ): Promise<({ path: string } & CheckReport)[]> {
   const volumes =
     path === undefined
-      ? await readVolumes(control)
+      ? // Those on Ceph are refused only if there are no others.
+        await readVolumes(control).then((all) =>
+          all.some(({ ceph }) => !ceph) ? all.filter(({ ceph }) => !ceph) : all,
+        )
       : [((await findImage(path)) === null ? await storedAt(control, path) : null) ?? { path }];
   const reports: ({ path: string } & CheckReport)[] = [];
   for (const volume of volumes) {
@@ -278,8 +281,12 @@ export async function checkVolumes(
 
 async function checkVolume(
   control: Control,
-  { name, host, path }: Pick<VolumeSpec, 'path'> & Partial<VolumeSpec>,
+  { name, host, path, ceph }: Pick<VolumeSpec, 'path'> & Partial<VolumeSpec>,
 ): Promise<CheckReport> {
+  if (ceph !== undefined)
+    throw new PgorbitError('usage', `volume ${name} is on Ceph, which checks its objects itself`, {
+      hint: '`ceph health detail` shows the result, and `pgorbit backup` verifies the checksum of each page',
+    });
   const options = { timeoutMs: control.timeoutMs ?? CHECK_MS, signal: control.signal };
   if (name !== undefined && host != null)
     return withCluster(control, (cluster) =>

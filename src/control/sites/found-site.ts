@@ -2,6 +2,7 @@
  * Creates a cluster as the standby site of another cluster. The two clusters exchange certificates.
  * The standby site uses the primary site's PostgreSQL accounts, because roles are replicated too.
  */
+import { volumesOf } from '../../contract/volumes.ts';
 import { runningMajor } from '../../decide/cluster/compare.ts';
 import { authorityFrom, certifySite } from '../../common/identity/ca.ts';
 import { makeKey, makeRequest, publicKeyOf } from '../../common/identity/request.ts';
@@ -51,6 +52,13 @@ export async function checkFounding(
   if (standbyOf === undefined) return;
   await ofOther(control, standbyOf, async (original, other) => {
     const there = Object.keys(original.groups);
+    for (const { name, traits } of volumesOf(original))
+      if (traits.refusals.site !== undefined)
+        throw new PgorbitError(
+          'unsafe',
+          `${standbyOf} could not become a standby site in turn: its volume ${name} ${traits.refusals.site}`,
+          { hint: 'add a member with `role: standby` in the other place' },
+        );
     const unknown = Object.keys(spec.groups).find((name) => !there.includes(name));
     if (unknown !== undefined)
       throw new PgorbitError(

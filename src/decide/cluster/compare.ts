@@ -223,5 +223,12 @@ export function refuseRemovedPrimary(
 }
 
 /** Whether the change restarts every server of `group`. */
-export const restartsAll = ({ needs, kind, name }: Change, group: string): boolean =>
-  needs === 'restart' && (kind === 'engine' || (kind === 'group' && name === group));
+export const restartsAll = (
+  { needs, kind, name }: Change,
+  group: string,
+  volume: string | null = null,
+): boolean =>
+  needs === 'restart' &&
+  (kind === 'engine' ||
+    (kind === 'group' && name === group) ||
+    (kind === 'volume' && name === volume));

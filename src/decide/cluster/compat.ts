@@ -44,6 +44,7 @@ const KEYS: readonly [key: string, Feature, IsNew][] = [
     'compaction',
     inCluster((spec) => Object.values(spec.volumes).some((v) => v.compact)),
   ],
+  ['ceph', 'ceph', inCluster((spec) => Object.values(spec.volumes).some((v) => v.ceph))],
   ['zone', 'zones', inCluster(({ hosts }) => Object.values(hosts).some((host) => host.zone))],
   ['wal', 'wal-disk', inAnyGroup(hasWalDisk)],
   ['memory', 'memory-and-logs', inEachGroup('memory')],
@@ -54,7 +55,7 @@ const KEYS: readonly [key: string, Feature, IsNew][] = [
 ];
 
 /**
- * Needed for agents up to 0.4.0: refuses a change that begins to use a key which one of them lacks.
+ * Needed for agents up to 0.5.0: refuses a change that begins to use a key which one of them lacks.
  * @throws `older-release`
  */
 export function requireKnownKeys(

@@ -3,6 +3,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import type { ProblemCode } from '../../system/event-kinds.ts';
 import type { Running } from '../operation/running.ts';
 import type { EventDraft } from '../../system/event.ts';
+import { traitsOf } from '../../model/storage.ts';
 import { NO_TERM } from './quorum.ts';
 import type { VolumeStatus } from '../../model/api.ts';
 import type { Goal, GroupRecord, MemberRecord, WalPosition } from '../../model/record.ts';
@@ -268,7 +269,31 @@ export function isElectable(context: Context, name: string): boolean {
   );
 }
 
-/** Why the member of a network volume could not fence a primary now. */
+/** On Ceph a successor needs no data of its own, only an agent that reaches the image. */
+export function canTakeImage(context: Context, name: string): boolean {
+  const { members, primary, promotion } = context.record;
+  const member = members[name];
+  return (
+    traitsOf(context.spec).movesImage &&
+    context.record.systemIdentifier !== null &&
+    member?.role === 'replica' &&
+    name !== primary &&
+    promotion?.predecessors.some((one) => one.member === name) !== true &&
+    isMember(context, name) &&
+    member.goal.kind !== 'remove' &&
+    member.stoppedSince === undefined &&
+    context.known(name) !== null &&
+    storageTroubleOf(context, name) === undefined
+  );
+}
+
+/** What the primary on Ceph has last said of a tablespace that no successor would have. */
+export const outsideTablespaceOf = ({ record, input }: Context): MemberProblem | undefined =>
+  input.seen[record.primary ?? '']?.report.problems.find(
+    ({ code }) => code === 'tablespace-outside',
+  );
+
+/** Why the member of a network volume or of Ceph could not fence a primary now. */
 export const storageTroubleOf = (context: Context, name: string): MemberProblem | undefined =>
   problemOf(context, name, 'storage-silent') ?? problemOf(context, name, 'fence-unavailable');
 
@@ -361,15 +386,17 @@ export function candidates(context: Context, by: 'replayed' | 'received' = 'repl
     byRoom(a, b) ||
     bySlots(context, a, b) ||
     byReplay(a, b);
-  return Object.keys(members)
-    .filter((name) => isElectable(context, name) && mayBePromoted(context, name))
-    .sort(
-      (a, b) =>
-        onUnknownTimeline(a) - onUnknownTimeline(b) ||
-        (by === 'replayed' ? bySpeed(context.report(a), context.report(b)) : 0) ||
-        comparePositions(positionOf(context.report(b)), positionOf(context.report(a))) ||
-        a.localeCompare(b),
-    );
+  if (outsideTablespaceOf(context) !== undefined) return [];
+  const allowed = Object.keys(members).filter((name) => mayBePromoted(context, name));
+  const running = allowed.filter((name) => isElectable(context, name));
+  if (running.length === 0) return allowed.filter((name) => canTakeImage(context, name)).sort();
+  return running.sort(
+    (a, b) =>
+      onUnknownTimeline(a) - onUnknownTimeline(b) ||
+      (by === 'replayed' ? bySpeed(context.report(a), context.report(b)) : 0) ||
+      comparePositions(positionOf(context.report(b)), positionOf(context.report(a))) ||
+      a.localeCompare(b),
+  );
 }
 
 export const isStopping = (context: Context, name: string): boolean =>

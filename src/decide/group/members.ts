@@ -63,7 +63,9 @@ export function hasReadyPrimary(context: Context): boolean {
 
 export function admit(context: Context): boolean {
   const { record, spec } = context;
-  if (!hasReadyPrimary(context)) return false;
+  // On Ceph, a new member can take the place of a primary that is lost.
+  const mayTakeOver = traitsOf(spec).movesImage && record.systemIdentifier !== null;
+  if (!hasReadyPrimary(context) && !mayTakeOver) return false;
   // Wait until reports about a former member of the same name are too old to count. Otherwise its
   // state "removed" would be taken for the new member's.
   const missing = Object.keys(spec.members).filter(

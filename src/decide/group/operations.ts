@@ -4,6 +4,7 @@
  */
 import {
   candidates,
+  canTakeImage,
   isElectable,
   isStopping,
   mayBePromoted,
@@ -205,6 +206,7 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
 
 /** The failover slots of the member `from` of which the member `to` has no complete copy yet. */
 function missingSlots(context: Context, from: string, to: string): string[] {
+  if (traitsOf(context.spec).movesImage) return [];
   const slotsOf = (member: string): string[] =>
     (context.report(member)?.logicalSlots ?? []).flatMap(({ name, lasts }) => (lasts ? name : []));
   const copied = slotsOf(to);
@@ -213,7 +215,7 @@ function missingSlots(context: Context, from: string, to: string): string[] {
 
 function warnOfSlots(context: Context, { id, from, to }: Of<'switchover'>): void {
   const lost = context.report(from)?.logicalSlots?.filter(({ lasts }) => !lasts) ?? [];
-  if (lost.length > 0)
+  if (lost.length > 0 && !traitsOf(context.spec).movesImage)
     context.tell({
       level: 'warning',
       kind: 'logical-slots',
@@ -242,7 +244,7 @@ function promote(context: Context, operation: Of<'promote'>): boolean {
     return true;
   }
   if (operation.acceptLoss || awaitsNews(context, operation.to)) return false;
-  if (!isElectable(context, operation.to)) {
+  if (!isElectable(context, operation.to) && !canTakeImage(context, operation.to)) {
     const why = noNews(context, operation.to) ?? 'it is no longer a running replica';
     finish(context, false, `cannot promote ${operation.to}: ${why}`);
     return true;

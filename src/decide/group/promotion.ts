@@ -6,9 +6,11 @@ import {
   candidates,
   leaseOverMs,
   mayBePromoted,
+  problemOf,
   storageTroubleOf,
   type Context,
 } from './context.ts';
+import { ATTACHING, furthestPosition, isFaultOfImage, passOnKeptData, REPLAYING } from './ceph.ts';
 import { finish } from './finish.ts';
 import { awaitsReplicas, noNews } from './news.ts';
 import { carryProofOver, startRepair } from './proof.ts';
@@ -22,7 +24,7 @@ import { ranOutOfSpace, restartDelayMs } from './full-disk.ts';
 /** A promotion that takes longer than this is abandoned, and the next candidate is tried. */
 const PROMOTION_MS = 15_000;
 /** Steps of a candidate that are exempt from PROMOTION_MS. They detect a stall themselves. */
-const LONG_STEPS: ReadonlySet<string> = new Set(['replaying', 'catching up']);
+const LONG_STEPS: readonly string[] = [REPLAYING, ATTACHING, 'catching up'];
 /**
  * The pause before the next candidate is tried. It doubles with each failed candidate, up to the
  * limit.
@@ -106,7 +108,7 @@ export function startPromotion(
       attempts: 0,
       ...(context.report(old?.name ?? '')?.stall?.cause === 'disk' && { hung: true }),
       ...how,
-      atLeast,
+      atLeast: traitsOf(context.spec).movesImage ? furthestPosition(context) : atLeast,
     },
   });
   // On a shared volume, and after a clean stop, the new primary has all WAL of the old one.
@@ -310,14 +312,19 @@ export function promoted(context: Context): boolean {
   });
   // All WAL that a crashed predecessor acknowledged is on the new primary. But its files may be
   // torn, or have WAL that no other member has, so it is rewound or recloned.
-  for (const { member: old } of promotion.planned ? [] : promotion.predecessors) {
-    if (old === promotion.candidate) continue;
-    if (context.record.members[old] !== undefined)
-      startRepair(context, old, {
-        reinitMethod: traitsOf(context.spec).rewinds ? 'rewind' : 'copy',
-        automatic: true,
-      });
+  const { rewinds, movesImage } = traitsOf(context.spec);
+  for (const { member: old } of promotion.planned && !movesImage ? [] : promotion.predecessors) {
+    if (old === promotion.candidate || context.record.members[old] === undefined) continue;
+    // On Ceph it has passed its data on, so neither a pause nor `reinit: manual` has any to protect.
+    const isEmpty = movesImage && !promotion.acceptLoss;
+    startRepair(context, old, {
+      reinitMethod: rewinds ? 'rewind' : 'copy',
+      ...(!isEmpty && { automatic: true }),
+    });
+    if (isEmpty && promotion.planned)
+      context.changeMember(old, { reinit: { incarnation: context.member(old).incarnation } });
   }
+  if (movesImage) passOnKeptData(context, promotion.candidate);
   repairRecalled(context, promotion);
   const { operation } = context.record;
   if (promotion.operation !== null && operation !== null && 'to' in operation) {
@@ -342,9 +349,11 @@ export function promotionFailed(context: Context): boolean {
   const { promotion } = context.record;
   if (promotion === null || promotion.phase === 'promise') return false;
   const report = context.report(promotion.candidate);
-  const slow =
-    context.heldFor(`promotion:${context.record.term}`, !LONG_STEPS.has(report?.step ?? '')) >
-    PROMOTION_MS;
+  if (isFaultOfImage(context, report)) return false;
+  const { movesImage } = traitsOf(context.spec);
+  const isCutOff = movesImage && problemOf(context, promotion.candidate, 'storage-silent');
+  const isLong = LONG_STEPS.some((step) => report?.step?.startsWith(step)) && !isCutOff;
+  const slow = context.heldFor(`promotion:${context.record.term}`, !isLong) > PROMOTION_MS;
   const tried = report !== null && report.goalTerm === context.record.term;
   // After the first failure the next candidate is tried at once. If all of them fail, for example
   // because the volume is full, there is no point in hurrying.
@@ -391,6 +400,7 @@ export function promotionFailed(context: Context): boolean {
   // writes without that mark, somebody has promoted it by hand, and its WAL is not the group's. Its
   // agent has stopped it, and it stays down until it is reinitialized.
   const byHand =
+    !movesImage &&
     tried &&
     report.incarnation === failed.incarnation &&
     report.pid === null &&

@@ -5,10 +5,12 @@
 import { PgorbitError } from '../../system/errors.ts';
 import {
   candidates,
+  canTakeImage,
   Context,
   isElectable,
   isStopped,
   known,
+  outsideTablespaceOf,
   problemOf,
   storageTroubleOf,
   streams,
@@ -198,7 +200,8 @@ function operationFor(
         );
       }
       if (request.member !== record.primary) refuseWithoutStorage(context, request.member);
-      if (request.member !== record.primary && !isElectable(context, request.member)) {
+      const isAble = isElectable(context, request.member) || canTakeImage(context, request.member);
+      if (request.member !== record.primary && !isAble) {
         refuseUnknown(context, request.member);
         throw new PgorbitError(
           'unsafe',
@@ -279,7 +282,7 @@ function promotionAcceptingLoss(
   const member = record.members[name];
   if (
     member?.role !== 'replica' ||
-    !member.joined ||
+    (!member.joined && !traitsOf(spec).movesImage) ||
     spec.members[name] === undefined ||
     context.report(name) === null
   ) {
@@ -303,7 +306,7 @@ const deletedImageOf = (context: Context): MemberProblem | undefined =>
 
 /** On a network volume, the primary would be stopped, and then nobody could take over from it. */
 function refuseWithoutStorage(context: Context, wanted: string | null): void {
-  const deleted = deletedImageOf(context);
+  const deleted = deletedImageOf(context) ?? outsideTablespaceOf(context);
   if (deleted !== undefined)
     throw new PgorbitError('unsafe', `${context.record.primary}: ${deleted.message}`, {
       hint: deleted.hint,

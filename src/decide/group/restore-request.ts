@@ -7,6 +7,8 @@ import {
 } from '../../model/restore.ts';
 import { purposeOf } from '../../model/upgrade.ts';
 import { PgorbitError } from '../../system/errors.ts';
+import { traitsOf } from '../../model/storage.ts';
+import { holderOf } from './ceph.ts';
 import type { Context } from './context.ts';
 import { archivesWithout, missedByDelta } from './restore-archives.ts';
 import { finish } from './finish.ts';
@@ -70,7 +72,11 @@ function chooseMember(context: Context, source: RestoreSource): string {
     .filter((name) => members[name]?.role === 'replica')
     .filter((name) => context.spec.members[name]?.promote !== false)
     .sort((a, b) => Number(voters.includes(b)) - Number(voters.includes(a)) || a.localeCompare(b));
-  const found = [former, ...replicas].find((name) => answers(context, name));
+  // On Ceph, the data are prepared in the image.
+  const holder = traitsOf(context.spec).movesImage ? holderOf(context.record) : undefined;
+  const found = (holder === undefined ? [former, ...replicas] : [holder]).find((name) =>
+    answers(context, name),
+  );
   if (found !== undefined) return found;
   throw new PgorbitError(
     'host-unreachable',

@@ -12,6 +12,7 @@ import { isDelta, type ReplacedData, type Restore } from '../../model/restore.ts
 import { traitsOf } from '../../model/storage.ts';
 import { purposeOf, type Purpose } from '../../model/upgrade.ts';
 import type { ErrorReport } from '../../system/errors.ts';
+import { holderOf, passOnKeptData } from './ceph.ts';
 import { covers, isMember, leaseOverMs, type Context } from './context.ts';
 import { finish, RESULTS_KEPT } from './finish.ts';
 import { awaitsNews } from './news.ts';
@@ -111,6 +112,8 @@ function whyHopeless(context: Context, restore: Restore): string | ErrorReport |
   if (!isMember(context, member)) return `${member} was removed`;
   if (context.absence(member) > PATIENCE_MS)
     return `the agent of ${context.member(member).host} does not report`;
+  if (traitsOf(context.spec).movesImage && holderOf(context.record) !== member)
+    return `${member} does not have the image any more`;
   const own = context.report(member)?.error;
   // A folder without the member's marker can't be set aside.
   if (own?.code === 'not-ours') return own;
@@ -225,6 +228,8 @@ function giveUp(context: Context, restore: Restore, end: WalPosition | null): vo
   // The history of the old system notes where that system was left.
   const left = purpose === 'rollback' ? record.upgraded?.old : undefined;
   const system = changeSystem(context, restore, number, end);
+  const { movesImage } = traitsOf(context.spec);
+  if (movesImage) passOnKeptData(context, restore.member);
   context.change({
     term: record.term + 1,
     primary: null,
@@ -240,11 +245,11 @@ function giveUp(context: Context, restore: Restore, end: WalPosition | null): vo
       abandoned: { timeline: left?.timeline ?? timeline, lsn: (left ?? end)?.lsn ?? null },
     },
   });
-  for (const { unheard, caughtUp: _, ...member } of Object.values(record.members)) {
+  for (const { unheard, caughtUp: _, ...member } of Object.values(context.record.members)) {
     const { name, incarnation } = member;
-    const ofPrimary = name === record.primary;
+    const ofPrimary = name === (movesImage ? restore.member : record.primary);
     // Unless the primary is known to have everything, any member may have the best copy.
-    const isWanted = ofPrimary || end === null || unheard !== undefined;
+    const isWanted = movesImage ? ofPrimary : ofPrimary || end === null || unheard !== undefined;
     const keeps = isWanted && !(isDelta(restore.source) && name === restore.member);
     const data: ReplacedData = {
       number,

@@ -6,6 +6,7 @@ import { isStopped, type Context, type Rule } from './context.ts';
 import { upgradeFinished } from './after-upgrade.ts';
 import { archive } from './archive.ts';
 import { admit, amend, created, diverged, forget, joined } from './members.ts';
+import { holdSnapshots, recordWriter } from './ceph.ts';
 import { damaged } from './damage.ts';
 import { elect } from './election.ts';
 import { hearUnheard, wentBack } from './lost-wal.ts';
@@ -48,6 +49,10 @@ function rulesOfSite(context: Context): readonly Rule[] {
 export const RULES: Rule[] = [
   // The first member has created the database system and becomes the primary of term 1.
   { name: 'created', whilePaused: true, apply: created },
+  // Ceph: the member that is to have the image has started a client, which waits to be recorded.
+  { name: 'writer', whilePaused: true, apply: recordWriter },
+  // Ceph: a replica has a new snapshot, or has been away for too long to keep its own.
+  { name: 'snapshots', whilePaused: true, apply: holdSnapshots },
   // The manifest names a member without a record, and there is a primary that it can copy.
   { name: 'admit', apply: admit },
   // The manifest gives a member another port, or its host another address.
@@ -121,7 +126,7 @@ export const RULES: Rule[] = [
 const named = (...names: string[]): Rule[] => RULES.filter((rule) => names.includes(rule.name));
 
 /** While a restore stops the group and switches its data, nobody is restarted or promoted. */
-const SWITCH_RULES: Rule[] = named('restore', 'archive');
+const SWITCH_RULES: Rule[] = named('writer', 'restore', 'archive');
 
 /**
  * The rules on a standby site, where the group follows the same group of the other site. There are

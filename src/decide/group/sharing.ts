@@ -4,6 +4,7 @@
  */
 import type { VolumeStatus } from '../../model/api.ts';
 import { reason, type Reason, type SharingObstacle } from '../../model/health.ts';
+import { traitsOf } from '../../model/storage.ts';
 import { followedBy, isElectable, lsnNumber, streams } from './context.ts';
 import type { Context, GroupUsage } from './context.ts';
 import { isDamaged } from './damage.ts';
@@ -29,7 +30,7 @@ export function groupUsage(
   // The shared bytes are known only for the whole volume, which may have several groups.
   const shared = (bytes.shared * sharedBy(own)) / Math.max(1, sharedBy(members));
   const occupied = own.reduce((sum, { exclusive }) => sum + exclusive, shared);
-  return { members: own, occupied, hasRoom, hasSnapshots: driver === 'btrfs' };
+  return { members: own, occupied, hasRoom, hasSnapshots: driver === 'btrfs' || driver === 'rbd' };
 }
 
 export interface Drift {
@@ -112,7 +113,8 @@ function hasNeededSlots(context: Context, name: string): boolean {
     others.some(
       (one) => followedBy(one.goal) === name && received(name) - received(one.name) > LAG_BYTES,
     ) ||
-    copies(name).some((slot) => !others.some((one) => copies(one.name).includes(slot)))
+    (!traitsOf(context.spec).movesImage &&
+      copies(name).some((slot) => !others.some((one) => copies(one.name).includes(slot))))
   );
 }
 

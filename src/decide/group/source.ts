@@ -136,6 +136,12 @@ export function whyNoSource(context: Context, name: string, member: MemberRecord
   const { role, damaged } = context.member(name);
   if (name === member.name) return 'that is the same member';
   if (role === 'logger') return 'a logger has no data';
+  if (
+    traitsOf(context.spec).movesImage &&
+    member.role === 'replica' &&
+    name !== context.record.primary
+  )
+    return "a replica on Ceph is a snapshot of the primary's image";
   if (damaged !== undefined) return `it has a damaged page: ${damaged.page}`;
   if (traitsOf(context.spec).onVolume && member.role === 'replica' && role !== 'replica')
     return 'a replica is a clone, and a standby is not on the shared volume';

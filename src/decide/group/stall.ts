@@ -33,6 +33,9 @@ const AHEAD_MS = 3_000;
 /** By then the agents of the replicas have tried the login that the primary refuses. */
 const REPLICAS_TRIED_MS = LOGIN_EVERY_MS + 4_000;
 
+/** If Ceph is away for all, the replicas' agents have found that out this long after the primary's. */
+const PROBED_MS = 6_000;
+
 interface Hang {
   cause: StallKind | 'logins' | 'read-only' | 'voters';
   forMs: number;
@@ -119,6 +122,12 @@ const isCutOff = (context: Context, name: string): boolean =>
 const losesNothing = (context: Context): boolean =>
   traitsOf(context.spec).readsLeftWal || arePromisesAFence(context);
 
+const cutOffMs = (context: Context, primary: string): number =>
+  context.heldFor(
+    `cut-off:${primary}`,
+    problemOf(context, primary, 'storage-silent') !== undefined,
+  );
+
 /** The member that could do better than the primary, or the reason why there is none. */
 function successorOf(
   context: Context,
@@ -129,7 +138,11 @@ function successorOf(
   if (!losesNothing(context))
     return { why: 'without `commit: quorum`, a failover could lose commits' };
   // The storage host may be silent only to the primary. No member to which it is can be a candidate.
-  const mayBeCutOff = problemOf(context, primary, 'storage-silent') !== undefined;
+  const isSilent = problemOf(context, primary, 'storage-silent') !== undefined;
+  const { movesImage } = traitsOf(spec);
+  const mayBeCutOff = isSilent && (!movesImage || cutOffMs(context, primary) >= PROBED_MS);
+  if (movesImage && cause === 'recovery' && !mayBeCutOff)
+    return { why: 'a successor would have to replay the same WAL' };
   const isOfDisk = cause === 'disk' || cause === 'read-only';
   if (isOfDisk && traitsOf(spec).onVolume && !mayBeCutOff)
     return { why: 'the other members have the same disk' };
@@ -193,6 +206,7 @@ const automaticSuccessorOf: typeof successorOf = (context, primary, cause) => {
 export function primaryHung(context: Context): boolean {
   const { primary, promotion, operation, term, stallFailovers = 0 } = context.record;
   if (primary === null || promotion !== null) return false;
+  cutOffMs(context, primary);
   const hang = hangOf(context, primary);
   if (hang === null) return calmDown(context, primary);
   const what = `${WHAT[hang.cause]} for ${Math.floor(hang.forMs / 1000)} s`;

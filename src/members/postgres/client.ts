@@ -1,4 +1,5 @@
 /** The queries and commands that an agent sends to its own members and to their upstreams. */
+import { until } from '../../system/wait.ts';
 import { ownAccounts } from '../../model/adoption.ts';
 import { accountsAreSet, setUpAccounts } from '../../engine/accounts.ts';
 import { asOwn } from '../../engine/own-transaction.ts';
@@ -37,8 +38,16 @@ export interface PostgresClient extends Sql {
   observe(): Promise<Observation>;
   settingsInForce(superuser: Account): Promise<InForce>;
   accountsAreSet(secrets: SecretsDocument): Promise<boolean>;
-  setUpAccounts(secrets: SecretsDocument): Promise<void>;
+  /** @param keepChosen whether the superuser keeps a password that a person has set (the default) */
+  setUpAccounts(secrets: SecretsDocument, keepChosen?: boolean): Promise<void>;
   makeSlot(name: string): Promise<void>;
+  /**
+   * Creates the slot anew, at the last checkpoint, unless it is in use.
+   * @returns the WAL that it keeps, up to what has been flushed
+   */
+  renewSlot(name: string): Promise<{ from: string; to: string }>;
+  /** Waits until the other sessions that have called this have ended, but not for long. */
+  awaitTurn(): Promise<void>;
   /** @returns the wanted slots that had lost their WAL */
   syncSlots(wanted: readonly string[]): Promise<string[]>;
   checkpoint(): Promise<void>;
@@ -77,6 +86,10 @@ export interface PostgresClient extends Sql {
  */
 export const CHECKPOINT_MS = 600_000;
 
+/** The key is `pgorbit` in ASCII. */
+const TURN_LOCK = 0x70_67_6f_72_62_69_74n;
+const TURN_MS = 30_000;
+
 export class SqlClient extends SqlSession implements PostgresClient {
   readonly #target: SqlTarget;
   readonly #secondOpinion = new SecondOpinion(isAway);
@@ -108,12 +121,29 @@ export class SqlClient extends SqlSession implements PostgresClient {
     return this.#poll((sql) => accountsAreSet(sql, ownAccounts(secrets)));
   }
 
-  setUpAccounts(secrets: SecretsDocument): Promise<void> {
-    return setUpAccounts(this, ownAccounts(secrets), true);
+  setUpAccounts(secrets: SecretsDocument, keepChosen = true): Promise<void> {
+    return setUpAccounts(this, ownAccounts(secrets), keepChosen);
   }
 
   makeSlot(name: string): Promise<void> {
     return makeSlot(this, name);
+  }
+
+  async renewSlot(name: string): Promise<{ from: string; to: string }> {
+    const own = 'from pg_replication_slots where slot_name = $1';
+    await this.query(`select pg_drop_replication_slot(slot_name) ${own} and not active`, [name]);
+    await makeSlot(this, name);
+    const [kept] = await this.query<{ from: string; to: string }>(
+      `select coalesce((select restart_lsn ${own}), lsn)::text as from, lsn::text as to from pg_current_wal_flush_lsn() lsn`,
+      [name],
+    );
+    return kept!;
+  }
+
+  async awaitTurn(): Promise<void> {
+    const isMine = async (): Promise<boolean> =>
+      (await this.#row<{ got: boolean }>(`select pg_try_advisory_lock(${TURN_LOCK}) as got`))!.got;
+    await until(isMine, TURN_MS, 50);
   }
 
   syncSlots(wanted: readonly string[]): Promise<string[]> {

@@ -14,7 +14,7 @@ import { allEnded } from '../../system/all-ended.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { LastResult, same } from '../../system/same.ts';
 import { ownCredentials } from './credentials.ts';
-import { ownAccess, ownSettings } from './own-files.ts';
+import { admitsRoot, ownAccess, ownSettings } from './own-files.ts';
 import type { MemberBase } from '../base.ts';
 import type { MemberEnvironment } from '../orders.ts';
 import type { MemberFolder } from './folder.ts';
@@ -223,7 +223,16 @@ export class Configurator {
       );
     const limits = standby && 'limits' in control ? control.limits : null;
     const { spec, engine, addresses, ips, tls, routed } = orders;
-    const from = [spec, engine, addresses, ips, tls, routed, environment.secrets];
+    const from = [
+      spec,
+      engine,
+      addresses,
+      ips,
+      tls,
+      routed,
+      environment.secrets,
+      admitsRoot(orders),
+    ];
     const access = this.#access.of(from, () => {
       const { hba, ident } = ownAccess(member);
       return { hba, ident, text: [hba, ident, JSON.stringify(ownCredentials(member))].join('\n') };

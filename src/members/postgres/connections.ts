@@ -165,6 +165,10 @@ export class Connections {
       major: isSuperuser ? major : undefined,
       remoteTls: source ? undefined : orders.tls?.remote,
       plain,
+      // See admitsRoot(). A server keeps that rule until the agent has logged in to reload it.
+      ...(orders.ceph &&
+        orders.term <= 1 &&
+        endpoint.address === place.socketDir && { anyMethod: true }),
       ...(isOwn && { onQuery: () => void (this.statements += 1), lateLogins: this.#lateLogins }),
       ...more,
     });

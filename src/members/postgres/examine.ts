@@ -80,6 +80,7 @@ export async function examine(member: Member): Promise<Examined> {
   const facts = {
     ...factsOf(member, found, { configured, aside, observation }),
     damage: observer.damage,
+    ...(member.storage.image && { imageTerm: member.storage.image.term }),
   };
   return absence === null ? facts : { ...facts, absence };
 }

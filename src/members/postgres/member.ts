@@ -45,6 +45,9 @@ export class Member extends MemberBase<MemberEnvironment> {
       await this.server.postmaster?.exited;
       this.server.log.forgetExit();
     },
+    expectExit: () => {
+      if (this.server.postmaster !== null) this.server.noteShutdown();
+    },
     isCurrent: () => this.environment.current(),
     wake: () => this.environment.wake(),
     tell: (event) => this.tell({ ...event, message: `${this.place.member}: ${event.message}` }),

@@ -57,6 +57,8 @@ function after(before: Facts, step: Step): Facts {
       return { ...before, accounts: true };
     case 'attach':
       return { ...before, data: made(TERM, true), debris: false, fencedTerm: null, slots: true };
+    case 'take-image':
+      return { ...before, ...stopped, data: made(TERM, true), imageTerm: TERM };
     case 'switch-data':
       return { ...before, data: made(TERM, false), debris: false, verified: true };
     case 'rewind':

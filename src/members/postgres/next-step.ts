@@ -12,6 +12,8 @@ import type { Absence } from '../storage/storage.ts';
 export interface Facts {
   /** Present while the member's storage is not attached. Nothing is known about its data then. */
   absence?: Absence;
+  /** Present on Ceph. See GroupImage.term. */
+  imageTerm?: number | null;
   /**
    * The data directory, if it is complete and belongs to this member; otherwise null. `debris` then
    * says whether there are other files.
@@ -111,6 +113,7 @@ export type Step =
   | { do: 'sync-slots' }
   | { do: 'mark-term' }
   | { do: 'checkpoint' }
+  | { do: 'take-image' }
   | { do: 'take-over' }
   | { do: 'switch-data' }
   | { do: 'remove' };
@@ -147,6 +150,7 @@ export const dataProven = (goal: Goal, streamingFrom: string | null): boolean =>
 export function nextStep(input: StepInput): Step {
   const { goal, facts } = input;
   if (facts.suspended || areStale(input)) return waiting;
+  if (lacksImage(input)) return { do: 'take-image' };
   if (facts.absence !== undefined && goal.kind !== 'stop')
     return { ...waiting, ...(facts.absence.error && { error: facts.absence.error }) };
   switch (goal.kind) {
@@ -195,10 +199,26 @@ function areStale({ facts, member, term }: StepInput): boolean {
   );
 }
 
+/** A candidate attaches the image in its own term, because an earlier one may have fenced its client. */
+function lacksImage({ goal, term, facts: { imageTerm } }: StepInput): boolean {
+  if (imageTerm === undefined) return false;
+  if (goal.kind === 'promote' || goal.kind === 'restore') return imageTerm !== term;
+  return (goal.kind === 'create' || goal.kind === 'primary') && imageTerm === null;
+}
+
+/** Whether the server runs in the image that the member has taken over, and has yet to be promoted. */
+const recoversImage = ({ imageTerm, data, process }: Facts): boolean =>
+  imageTerm != null &&
+  data?.standbySignal === true &&
+  (process === 'starting' || process === 'ready');
+
 /** Creates the database system: initdb, start, accounts. */
 function create({ facts, member }: StepInput): Step {
   if (facts.data === null)
     return facts.process === 'none' ? { do: 'initdb' } : { do: 'stop', mode: 'fast' };
+  if (recoversImage(facts)) return { do: 'take-over' };
+  if (facts.data.standbySignal && facts.imageTerm != null)
+    return facts.process === 'none' ? { do: 'start', as: 'standby' } : finishStop;
   if (facts.data.standbySignal)
     return refused(
       'unsafe',
@@ -206,7 +226,7 @@ function create({ facts, member }: StepInput): Step {
     );
   if (facts.process === 'none') return { do: 'start', as: 'primary' };
   if (facts.process === 'stopping') return finishStop;
-  if (facts.process !== 'ready') return waiting;
+  if (facts.process !== 'ready' || facts.inRecovery === true) return waiting;
   return facts.accounts ? reached : { do: 'set-up-accounts' };
 }
 
@@ -347,6 +367,7 @@ function promote({ facts, member, term }: StepInput, goal: Of<'promote'>): Step 
     return standby || facts.leased ? { do: 'start', as: standby ? 'standby' : 'primary' } : waiting;
   }
   if (facts.process === 'stopping') return finishStop;
+  if (recoversImage(facts)) return { do: 'take-over' };
   if (facts.process !== 'ready') return waiting;
   if (facts.inRecovery) return { do: 'take-over' };
   return data.term === term ? reached : { do: 'stop', mode: 'fast' };

@@ -1,6 +1,6 @@
 /** Generates a member's configuration files from its orders. Pure. */
 import type { Configuration } from '../../engine/data-directory.ts';
-import { renderHba, renderIdent } from '../../engine/hba.ts';
+import { renderHba, renderIdent, ROOT_MAP } from '../../engine/hba.ts';
 import { resetNotes } from '../../engine/resets.ts';
 import { hasProxy } from '../../engine/routed-rules.ts';
 import { trustsRouters } from '../../engine/server-tls.ts';
@@ -48,6 +48,10 @@ export function ownSettings(
   return `${settings}${resetNotes(orders.record.resets ?? {})}`;
 }
 
+/** The image of a new group may be a lost cluster's, whose passwords nobody knows. */
+export const admitsRoot = ({ goal, ceph }: Basics['orders']): boolean =>
+  goal.kind === 'create' && ceph !== undefined;
+
 /** The files that control who may connect. */
 export const ownAccess = ({
   environment: { secrets },
@@ -76,6 +80,11 @@ export const ownAccess = ({
     citus: orders.spec.usesCitus && orders.tls?.server != null,
     trustsRouters: trustsRouters(orders.spec) && orders.tls?.server != null,
     tls: orders.tls?.required === true,
+    rootAs: admitsRoot(orders) ? secrets.agent.user : undefined,
   }),
-  ident: renderIdent([...(orders.spec.ident ?? []), ...(orders.routed?.ident ?? [])]),
+  ident: renderIdent([
+    ...(admitsRoot(orders) ? [`${ROOT_MAP} root ${secrets.agent.user}`] : []),
+    ...(orders.spec.ident ?? []),
+    ...(orders.routed?.ident ?? []),
+  ]),
 });

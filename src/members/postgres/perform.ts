@@ -16,6 +16,7 @@ import { requireCopyAllowed } from './require-copy.ts';
 import { attach, type AttachTimes } from './steps/attach.ts';
 import { attachByCopy } from './steps/attach-copy.ts';
 import { attachByReuse } from './steps/attach-reuse.ts';
+import { attachBySnapshot } from './steps/attach-snapshot.ts';
 import { createSystem } from './steps/create.ts';
 import { hasProxy } from '../../engine/routed-rules.ts';
 import { awaitStatements } from './steps/drain.ts';
@@ -23,6 +24,7 @@ import { switchData } from './steps/restore.ts';
 import { rewindMember } from './steps/rewind.ts';
 import { start } from './steps/start.ts';
 import { stopServer } from './steps/stop.ts';
+import { promoteOnImage, takeImage } from './steps/take-image.ts';
 import { takeOverElected } from './steps/take-over-elected.ts';
 import { takeOver } from './steps/take-over.ts';
 import { install, installViews } from './views/install.ts';
@@ -45,6 +47,7 @@ export async function perform(
   signal: AbortSignal,
 ): Promise<Attached | null> {
   const { orders, environment } = member;
+  const { image } = member.storage;
   switch (step.do) {
     case 'nothing':
       return null;
@@ -61,7 +64,10 @@ export async function perform(
           kind: 'setting-put-back',
           message: `reset the settings that ALTER ROLE had given to pgorbit's role ${role}: ${settings.join(', ')}`,
         });
-      await member.sql().setUpAccounts(environment.secrets);
+      // The superuser of a lost cluster does not keep its password.
+      await member
+        .sql()
+        .setUpAccounts(environment.secrets, orders.goal.kind !== 'create' || !image);
       if (environment.secrets.adoption !== undefined) await installForRouters(member);
       // Coordinators need their SQL objects at once. agent/host/upkeep.ts retries and reports failures.
       if (orders.goal.kind === 'create' && (orders.spec.sharding || orders.spec.isDatanode))
@@ -87,6 +93,8 @@ export async function perform(
       };
       await requireCopyAllowed(member);
       if (orders.record.reinit !== undefined) await replaceDamagedRuntime(member);
+      if (image)
+        return { ...(await attachBySnapshot(member, image, order, signal)), at: member.now() };
       const cloner = member.storage.clonerOf(orders.goal.base ?? orders.goal.upstream);
       const cloned = cloner === null ? null : await attach(member, cloner, order, signal);
       const times =
@@ -148,7 +156,11 @@ export async function perform(
       await member.sql().checkpoint();
       member.memory.noteCheckpoint();
       return null;
+    case 'take-image':
+      if (image) await takeImage(member, image, signal);
+      return null;
     case 'take-over': {
+      if (image) return promoteOnImage(member, signal).then(() => null);
       if (orders.goal.kind !== 'promote')
         throw new PgorbitError(
           'internal',

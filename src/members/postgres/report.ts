@@ -130,6 +130,7 @@ function stateOf({
   if (step?.do === 'initdb' || (goal.kind === 'create' && pid === null)) return 'creating';
   if (step?.do === 'attach' || step?.do === 'set-aside' || step?.do === 'rewind')
     return 'attaching';
+  if (step?.do === 'take-image') return goal.kind === 'promote' ? 'promoting' : 'starting';
   if (pid === null) return step?.do === 'start' ? 'starting' : 'stopped';
   if (exited === true || step?.do === 'stop' || facts.process === 'stopping') return 'stopping';
   if (goal.kind === 'promote') return 'promoting';

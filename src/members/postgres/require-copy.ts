@@ -13,6 +13,8 @@ export async function requireCopyAllowed(member: Member): Promise<void> {
   const { goal, record, spec } = orders;
   if (goal.kind !== 'follow' || !(record.joined || record.automatic === true)) return;
   if (spec.reinit === 'manual') throw PgorbitError.fromReport(leftToPerson(record.name));
+  // The room for an overlay is checked when the old one is gone.
+  if (storage.image !== undefined) return;
   const source = goal.base ?? goal.upstream;
   const cloner = storage.clonerOf(source);
   if (cloner !== null) return cloner.requireRoom();

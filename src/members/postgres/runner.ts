@@ -142,6 +142,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       pendingRestart: [
         ...(member.observer.settings.value?.pendingRestart ?? []),
         ...(member.observation !== null && member.wal.isMisplaced ? ['wal'] : []),
+        ...(member.observation !== null && member.storage.image?.isTooSmall ? ['size'] : []),
       ],
       reloads: this.facts?.reloads ?? null,
       check: member.copies.check,
@@ -170,7 +171,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     const restore = member.delta.report ?? this.#preparation.report;
     if (restore !== undefined) report.restore = restore;
     if (this.#finisher.report !== undefined) report.upgrade = this.#finisher.report;
-    return Object.assign(report, this.#ports.found);
+    return Object.assign(report, this.#ports.found, member.storage.image?.report);
   }
 
   /**
@@ -230,7 +231,8 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       if (step.do === 'promise') await this.#promise(signal);
       else this.#attached = (await perform(this.member, step, signal)) ?? this.#attached;
       // Earlier failures would end the promotion that has just succeeded.
-      if (step.do === 'attach' || step.do === 'take-over') this.#forgetFailures();
+      if (step.do === 'attach' || step.do === 'take-image' || step.do === 'take-over')
+        this.#forgetFailures();
     } catch (error) {
       if (step.do === 'attach' || step.do === 'set-aside') await this.member.storage.putBack();
       throw error;

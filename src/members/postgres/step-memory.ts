@@ -1,4 +1,5 @@
 /** The outcomes of steps that can't be read from the member's files or from its server. */
+import type { WholeWal } from '../../engine/whole-wal.ts';
 import type { WalPosition } from '../../model/record.ts';
 import type { Basics } from '../base.ts';
 
@@ -10,6 +11,8 @@ export class StepMemory {
   #rewindFailedFor = 0;
   /** The incarnation for which the files from before a major upgrade could not be reused. */
   reuseFailedFor = 0;
+  /** The recovery of the image that the member has taken over, and how long it took to attach that. */
+  recovery: (WholeWal & { attachedMs: number; since: number }) | null = null;
   #removed = false;
   #verified: { term: number; position: WalPosition } | null = null;
 

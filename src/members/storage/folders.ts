@@ -38,7 +38,8 @@ import { walRootOf } from '../../model/storage.ts';
 export type StorageEnvironment = Pick<
   MemberEnvironment,
   'machine' | 'account' | 'volume' | 'storageHost' | 'others'
->;
+> &
+  Partial<Pick<MemberEnvironment, 'log'>>;
 
 /** Data are set aside as `<member>.aside-<incarnation>`. */
 export const ASIDE = '.aside-';

@@ -1,5 +1,6 @@
 /** What a member does with each kind of storage. */
 import type { StorageKind } from '../../model/storage.ts';
+import { CephStorage } from './ceph.ts';
 import type { Folders } from './folders.ts';
 import { LocalStorage } from './local.ts';
 import { NetworkStorage } from './network.ts';
@@ -12,6 +13,7 @@ const KINDS: Readonly<Record<StorageKind, new (...of: Arguments) => MemberStorag
   local: LocalStorage,
   shared: SharedStorage,
   network: NetworkStorage,
+  ceph: CephStorage,
 };
 
 export const openStorage = (...of: Arguments): MemberStorage => new KINDS[of[0].storage](...of);

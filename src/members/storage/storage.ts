@@ -9,7 +9,9 @@ import type { Endpoint, MemberRecord } from '../../model/record.ts';
 import type { KeptFolder } from '../../model/restore.ts';
 import type { MarkedClone } from '../../volume/driver.ts';
 import type { Marker } from '../../contract/member-files.ts';
-import type { MemberProblem } from '../../model/report.ts';
+import type { MemberProblem, MemberReport } from '../../model/report.ts';
+import type { Lsn } from '../../system/lsn.ts';
+import type { KeptWal } from '../../volume/ceph/snapshots.ts';
 import type { EventDraft } from '../../system/event.ts';
 import type { ErrorReport } from '../../system/errors.ts';
 import type { Disk, MemberDisks } from '../../model/space.ts';
@@ -19,6 +21,8 @@ export interface User {
   runs(): boolean;
   /** Called when the server has lost its storage. Resolves when its exit has been noticed. */
   ended(): Promise<void>;
+  /** Declares that the server is about to be ended on purpose. */
+  expectExit(): void;
   /** See MemberEnvironment.current. */
   isCurrent(): boolean;
   /** Publishes the report, and starts the next round of the member's loop. */
@@ -44,7 +48,32 @@ export interface Room {
   clones: boolean;
 }
 
+/** What only a member on Ceph does with its storage. */
+export interface GroupImage {
+  /** The term in which the member has attached the image; null until settle(), and for a replica. */
+  readonly term: number | null;
+  /** Whether the attachment is smaller than the volume's `size`. It is renewed before a start. */
+  readonly isTooSmall: boolean;
+  readonly report: Pick<MemberReport, 'writer' | 'overlay'>;
+  /**
+   * Fences all earlier writers, and attaches the image in place of the overlay, whose file remains.
+   * Does nothing if the member has done so in this term.
+   * @throws `fenced`, `fence-failed`, `not-ours`, `host-unreachable`, and others
+   */
+  take(stopServer: () => Promise<void>, signal: AbortSignal): Promise<void>;
+  /** Declares that the folder in the image is the member's own. */
+  settle(): Promise<void>;
+  /** @throws `volume-full` if this machine has no room for an overlay */
+  requireRoom(): Promise<void>;
+  findSnapshot(wal: KeptWal, signal: AbortSignal): Promise<string | undefined>;
+  /** @param lsn a position that the primary has flushed */
+  takeSnapshot(lsn: Lsn, signal: AbortSignal): Promise<string>;
+  /** Creates the member's folder as an overlay on the snapshot, with this marker. */
+  overlay(snapshot: string, marker: Marker, signal: AbortSignal): Promise<void>;
+}
+
 export interface MemberStorage {
+  readonly image?: GroupImage;
   /**
    * Makes the member's folder available on this host, at the beginning of each round. If it has been
    * lost, the server is killed.

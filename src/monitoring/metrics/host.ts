@@ -1,7 +1,7 @@
 /** The series about this host's agent, certificates and volumes. */
 import type { VolumeStatus } from '../../model/api.ts';
 import type { MetricFacts } from './facts.ts';
-import { family, OF_HOST, seconds, type Series } from './family.ts';
+import { family, OF_CLUSTER, OF_HOST, seconds, type Series } from './family.ts';
 
 const measured = (name: string, { status }: MetricFacts): VolumeStatus | undefined =>
   status?.volumes.find((one) => one.name === name);
@@ -39,7 +39,7 @@ export const AGENT_SERIES: Series[] = [
   ),
 ];
 
-export const VOLUME_SERIES: Series[] = family(
+const OF_FOLDERS = family(
   ({ volumes }) => volumes,
   { ...OF_HOST, volume: ({ name }) => name },
   {
@@ -59,3 +59,21 @@ export const VOLUME_SERIES: Series[] = family(
     ],
   },
 );
+
+const OF_IMAGES = family(
+  ({ status }) => status?.volumes.flatMap(({ images = [] }) => images) ?? [],
+  { ...OF_CLUSTER, group: ({ group }) => group, image: ({ name }) => name },
+  {
+    pgorbit_image_size_bytes: [
+      'On Ceph: the size of the file system in the image. Needs a leading agent.',
+      ({ total }) => total,
+    ],
+    pgorbit_image_free_bytes: ['The free space there.', ({ free }) => free],
+    pgorbit_image_snapshots: [
+      'The snapshots of the image that replicas hold.',
+      ({ snapshots }) => snapshots.length,
+    ],
+  },
+);
+
+export const VOLUME_SERIES: Series[] = [...OF_FOLDERS, ...OF_IMAGES];

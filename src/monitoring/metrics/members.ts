@@ -97,6 +97,10 @@ export const MEMBER_SERIES: Series[] = [
           ? acknowledging(member)
           : null,
     ],
+    pgorbit_member_overlay_bytes: [
+      'On Ceph: what its overlay takes on its own machine.',
+      ({ report }) => report.overlay?.bytes,
+    ],
     pgorbit_member_timeline: ['Its timeline.', ({ report }) => report.timeline],
     pgorbit_member_wal_position_bytes: [
       'The WAL that a primary has written, a standby has replayed, or a logger has flushed.',

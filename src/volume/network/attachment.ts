@@ -28,6 +28,7 @@ import { readTail, replaceFile } from '../../system/files.ts';
 import type { OsUser } from '../../system/os-user.ts';
 import {
   allPids,
+  childrenOf,
   commandOf,
   identify,
   isAlive,
@@ -47,6 +48,7 @@ import { listMounts } from '../../system/mounts.ts';
 
 const TOP = '/run/pgorbit/images';
 const CLIENT_NAME = 'pgorbit-attach';
+const CLOSE_MS = 500;
 const CONNECT_MS = 5_000;
 /** After this many seconds without an answer, client.sh creates the file `silent`. */
 export const SILENT_S = 3;
@@ -87,23 +89,18 @@ export const ATTACHMENTS = {
     await requireMeansTo('attach');
     await ATTACHMENTS.detach(folder);
     try {
-      const device = await connect(options);
-      const args = ['-t', 'xfs', '-o', MOUNT_OPTIONS, device, join(folder, 'mount')];
-      await run('mount', args)
-        .then(({ code, stderr }) => {
-          if (code === 0)
-            return checkImageContent(join(folder, 'mount')).then(() => adaptOwner(options));
-          const [, said = stderr] = /^mount: \S+: (.*?)\.?$/m.exec(stderr) ?? [];
-          throw new PgorbitError('volume-failed', `the image can't be mounted (${said.trim()})`, {
-            hint: '`dmesg` on this host says why',
-          });
-        })
-        .catch(async (error: unknown) => {
-          // A device that its client has given up is empty, and so is read without an error.
-          const isConnected = (await readsFrom(device)) && clientOf(folder) !== null;
-          throw isConnected ? error : lost(options, 'the connection has ended');
-        });
-      await writeFile(join(folder, 'complete'), '');
+      const { address, port, key } = options.export;
+      const failure = (why: string): PgorbitError =>
+        new PgorbitError(
+          'host-unreachable',
+          `could not attach the image from ${hostPort(address, port)}: ${why}`,
+          { hint: 'the storage host must admit this host to its TCP ports from 10809 upwards' },
+        );
+      await mkdir(folder, { recursive: true });
+      await writeKey(join(folder, 'etc', 'pki', 'libnbd'), 'client', key);
+      const source = `nbds://${hostPort(address, port)}`;
+      await startClient({ ...options, source, connectMs: CONNECT_MS, failure });
+      await mountAttachment({ ...options, isUsed: () => true, failure });
     } catch (error) {
       await ATTACHMENTS.detach(folder);
       throw error;
@@ -140,6 +137,9 @@ export const ATTACHMENTS = {
     );
   },
 
+  /** Ends the client as a power cut would. Whatever waits for the image fails. */
+  disconnect: (folder: string): Promise<void> => endClient(folder),
+
   /** Kills the servers that use the image, and unmounts it. Does nothing if it is not attached. */
   async detach(folder: string): Promise<void> {
     const mount = join(folder, 'mount');
@@ -170,13 +170,19 @@ export const ATTACHMENTS = {
   },
 };
 
-/** Starts the client. @returns its loop device */
-async function connect(options: AttachOptions): Promise<string> {
-  const { folder, export: from, logFile } = options;
+interface ClientOptions extends Pick<AttachOptions, 'folder' | 'patienceMs' | 'logFile'> {
+  /** The URI of an export, or a disk that qemu-nbd is to serve, as `json:…`. */
+  source: string;
+  connectMs: number;
+  failure: (why: string) => PgorbitError;
+}
+
+/** Resolves when the client has its loop device. Nothing has been written then. */
+export async function startClient(options: ClientOptions): Promise<void> {
+  const { folder, source, logFile, connectMs, failure } = options;
   for (const name of ['fuse', 'mount']) await mkdir(join(folder, name), { recursive: true });
   // PostgreSQL's account must reach its data, whatever the umask is.
   for (let dir = folder; dir !== '/run'; dir = dirname(dir)) await chmod(dir, 0o755);
-  await writeKey(join(folder, 'etc', 'pki', 'libnbd'), 'client', from.key);
   await ATTACHMENTS.setPatience(folder, options.patienceMs);
   await mkdir(dirname(logFile), { recursive: true });
   const log = await open(logFile, 'a', 0o640);
@@ -192,36 +198,61 @@ async function connect(options: AttachOptions): Promise<string> {
         shellProgram('volume/network/client.sh'),
         CLIENT_NAME,
         folder,
-        `nbds://${hostPort(from.address, from.port)}`,
-        ...(await needlessMounts()),
+        source,
+        // qemu-nbd needs its overlay and Ceph's key, which may be on any file system.
+        ...(await needlessMounts()).filter(
+          (one) => !source.startsWith('json:') || one.startsWith(TOP),
+        ),
       ],
       user: null,
       cgroup: null,
       log: log.fd,
       environment: { PATH: searchPath() },
     });
-    await until(() => noted(folder, 'device') !== null || !isAlive(id), CONNECT_MS, 3);
-    const device = noted(folder, 'device');
-    if (device !== null) return device;
+    await until(() => noted(folder, 'device') !== null || !isAlive(id), connectMs, 3);
+    if (noted(folder, 'device') !== null) return;
     if (!isAlive(id)) {
       const [said] = (await readTail(logFile, logFrom)).split('\n');
-      throw lost(options, said || (noted(folder, 'why') ?? 'the client has exited'));
+      throw failure(said || (noted(folder, 'why') ?? 'the client has exited'));
     }
     sendSignal(-id.pid, 'SIGKILL');
-    throw lost(options, `no answer within ${CONNECT_MS / 1000} s`);
+    throw failure(`no answer within ${connectMs / 1000} s`);
   } finally {
     await log.close();
   }
 }
 
-const lost = ({ export: { address, port } }: AttachOptions, why: string): PgorbitError =>
-  new PgorbitError(
-    'host-unreachable',
-    `could not attach the image from ${hostPort(address, port)}: ${why}`,
-    {
-      hint: 'the storage host must admit this host to its TCP ports from 10809 upwards',
-    },
-  );
+interface MountOptions extends Pick<AttachOptions, 'folder' | 'user'> {
+  /** Whether a folder at the top of the file system may be used, and so has to be checked. */
+  isUsed: (name: string) => boolean;
+  failure: ClientOptions['failure'];
+}
+
+/** @throws the `failure` if the connection has ended, and `volume-failed` if the mount has failed */
+export async function mountAttachment({
+  folder,
+  user,
+  isUsed,
+  failure,
+}: MountOptions): Promise<void> {
+  const [device, top] = [noted(folder, 'device') ?? '', join(folder, 'mount')];
+  try {
+    const { code, stderr } = await run('mount', ['-t', 'xfs', '-o', MOUNT_OPTIONS, device, top]);
+    const [, said = stderr] = /^mount: \S+: (.*?)\.?$/m.exec(stderr) ?? [];
+    if (code !== 0)
+      throw new PgorbitError('volume-failed', `the image can't be mounted (${said.trim()})`, {
+        hint: '`dmesg` on this host says why',
+      });
+    await checkImageContent(top, isUsed);
+    for (const name of (await readdir(top)).filter(isUsed))
+      await adaptOwner(join(top, name, 'data'), user);
+  } catch (error) {
+    // A device that its client has given up is empty, and so is read without an error.
+    const isConnected = (await readsFrom(device)) && clientOf(folder) !== null;
+    throw isConnected ? error : failure('the connection has ended');
+  }
+  await writeFile(join(folder, 'complete'), '');
+}
 
 /** The mounts of images, which the client's mount namespace would keep in use. */
 async function needlessMounts(): Promise<string[]> {
@@ -235,8 +266,7 @@ async function needlessMounts(): Promise<string[]> {
 }
 
 /** chown(1) follows no links, and changes the folder itself last. No server uses the image yet. */
-async function adaptOwner({ folder, user }: AttachOptions): Promise<void> {
-  const data = join(memberDirIn(folder), 'data');
+async function adaptOwner(data: string, user: OsUser | null): Promise<void> {
   const found = await lstat(data).catch(ifMissing(null));
   if (user === null || found === null || (found.uid === user.uid && found.gid === user.gid)) return;
   const args = ['--recursive', '--no-dereference', `+${user.uid}:+${user.gid}`, data];
@@ -249,7 +279,7 @@ async function readsFrom(device: string): Promise<boolean> {
 }
 
 /** The folder is in memory. Node's few threads for files may all be waiting for the image. */
-function noted(folder: string, name: string): string | null {
+export function noted(folder: string, name: string): string | null {
   try {
     return readFileSync(join(folder, name), 'utf8').trim();
   } catch (error) {
@@ -267,8 +297,19 @@ function clientOf(folder: string): number | null {
 async function endClient(folder: string): Promise<void> {
   const pid = clientOf(folder);
   const id = pid === null ? null : identify(pid);
-  if (id !== null) sendSignal(-id.pid, 'SIGKILL');
+  if (id !== null) {
+    await closeOwnServer(folder, id.pid);
+    sendSignal(-id.pid, 'SIGKILL');
+  }
   await untilNone(folder, () => (id !== null && isAlive(id) ? [id.pid] : []));
+}
+
+/** Ceph takes 30 s to forget a client that was killed. Meanwhile each snapshot waits for its answers. */
+async function closeOwnServer(folder: string, script: number): Promise<void> {
+  const pid = Number(noted(folder, 'private/pid') ?? NaN);
+  const server = childrenOf(script).includes(pid) ? identify(pid) : null;
+  if (server !== null && sendSignal(pid, 'SIGTERM'))
+    await until(() => !isAlive(server), CLOSE_MS, 5);
 }
 
 /** The link is compared as text, because a file system that has failed answers no stat(2). */

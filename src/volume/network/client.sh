@@ -13,8 +13,9 @@
 # namespace also lets nbdfuse find this export's key in /etc/pki, the only place where Debian 12's
 # version looks.
 #
-# Arguments: the attachment's folder, the export's URI, and mounts to let go of. After 3 seconds
-# without an answer (SILENT_S in attachment.ts), the script creates the file `silent`.
+# Arguments: the attachment's folder, the export's URI, and mounts to let go of. In place of the URI,
+# `json:…` describes a disk, which the script's own qemu-nbd serves. After 3 seconds without an
+# answer (SILENT_S in attachment.ts), the script creates the file `silent`.
 
 cd "$1" || exit
 uri=$2
@@ -22,15 +23,29 @@ shift 2
 echo $$ >pid
 end() { [ -e why ] || echo "$1" >why; kill -KILL 0; }
 { echo -900 >/proc/self/oom_score_adj; [ $# = 0 ] || umount --lazy --no-canonicalize "$@"; } 2>/dev/null
-hidden=/etc
-[ ! -d /etc/pki ] || hidden=/etc/pki
-mount --bind ".$hidden" $hidden || end 'the key could not be mounted'
-nbdfuse --connections 1 --pidfile ready fuse/disk "$uri" &
-until [ -s ready ]; do
-  kill -0 $! 2>/dev/null || end 'the connection failed'
-  sleep 0.005
-done
-umount --lazy $hidden
+# Waits until the last program has written its process ID to the file.
+await() {
+  until [ -s "$1" ]; do
+    kill -0 $! 2>/dev/null || end 'the connection failed'
+    sleep 0.005
+  done
+}
+case $uri in
+json:*)
+  qemu-nbd --socket="/proc/$$/cwd/private/nbd" --pid-file=private/pid --discard=unmap "$uri" &
+  await private/pid
+  nbdfuse --connections 1 --pidfile ready fuse/disk --unix private/nbd &
+  await ready
+  ;;
+*)
+  hidden=/etc
+  [ ! -d /etc/pki ] || hidden=/etc/pki
+  mount --bind ".$hidden" $hidden || end 'the key could not be mounted'
+  nbdfuse --connections 1 --pidfile ready fuse/disk "$uri" &
+  await ready
+  umount --lazy $hidden
+  ;;
+esac
 device=$(losetup --find --show --direct-io=on fuse/disk) || end 'there is no loop device'
 # The kernel frees the device when both this script and the mount have closed it.
 exec 9<"$device"

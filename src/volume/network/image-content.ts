@@ -10,9 +10,13 @@ import { isRootsOwn } from '../../system/paths/trust.ts';
 
 /**
  * @param top the mount point, whose folders are members' folders
+ * @param isUsed selects among those
  * @throws `unsafe`
  */
-export async function checkImageContent(top: string): Promise<void> {
+export async function checkImageContent(
+  top: string,
+  isUsed = (_name: string): boolean => true,
+): Promise<void> {
   const refuse = (path: string, what: string): never => {
     throw new PgorbitError(
       'unsafe',
@@ -33,7 +37,8 @@ export async function checkImageContent(top: string): Promise<void> {
       return;
     }
     if (depth < 2 && !isRootsOwn(found)) refuse(path, 'can be changed by others than root');
-    if (!isData) for (const name of await readdir(path)) await check(join(path, name), depth + 1);
+    for (const name of isData ? [] : await readdir(path))
+      if (depth > 0 || isUsed(name)) await check(join(path, name), depth + 1);
   };
   await check(top, 0);
 }

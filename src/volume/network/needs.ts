@@ -10,6 +10,17 @@ import { partChangedBy } from '../../system/paths/exposure.ts';
 const PROGRAMS = {
   export: { nbdkit: 'nbdkit', 'mkfs.xfs': 'xfsprogs', flock: 'util-linux' },
   attach: { nbdfuse: 'libnbd-bin', losetup: 'mount', unshare: 'util-linux' },
+  ceph: {
+    ...{ rbd: 'ceph-common', rados: 'ceph-common', ceph: 'ceph-common' },
+    ...{ 'qemu-nbd': 'qemu-utils qemu-block-extra', 'qemu-img': 'qemu-utils qemu-block-extra' },
+    ...{ nbdfuse: 'libnbd-bin', 'mkfs.xfs': 'xfsprogs', losetup: 'mount', unshare: 'util-linux' },
+  },
+};
+
+const DOING = {
+  export: 'storing a network volume',
+  attach: 'attaching a network volume',
+  ceph: 'a volume on Ceph',
 };
 
 type Side = keyof typeof PROGRAMS;
@@ -19,7 +30,7 @@ const OLDEST_NBDKIT = '1.32';
 
 /** Why this machine can't export or attach images, or null. */
 export async function obstacleTo(side: Side): Promise<ErrorReport | null> {
-  const what = `${side === 'export' ? 'storing' : 'attaching'} a network volume`;
+  const what = DOING[side];
   const missing = new Map<string, string>();
   for (const [program, owner] of Object.entries(PROGRAMS[side]))
     if ((await which(program)) === null) missing.set(program, owner);
@@ -30,6 +41,13 @@ export async function obstacleTo(side: Side): Promise<ErrorReport | null> {
       hint: `apt-get install ${[...new Set(missing.values())].join(' ')}`,
     };
   if (side === 'export') return nbdkitTooOld(what);
+  // QEMU lists only the drivers whose modules it finds.
+  if (side === 'ceph' && !/ rbd\b/.test((await run('qemu-img', ['--help'])).stdout))
+    return {
+      code: 'program-missing',
+      message: `${what} needs QEMU's driver rbd, which is not installed`,
+      hint: 'apt-get install qemu-block-extra',
+    };
   const { root, loop, kernelXfs } = await volumeFacts();
   if (!root)
     return {

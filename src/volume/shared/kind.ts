@@ -8,7 +8,7 @@ import { readOwnMarker } from '../marker.ts';
 export const SHARED: VolumeKind = {
   memberDir: (path, { cluster, group, member }) => volumeMemberDir(path, cluster, group, member),
 
-  async checkMember(path, member) {
+  async checkMember({ path }, member) {
     await readOwnMarker(SHARED.memberDir(path, member), member);
   },
 

@@ -1,4 +1,5 @@
 /** Checks whether the hosts can take the source's data. */
+import { volumeNamed } from '../../../contract/volumes.ts';
 import { isAbsolute } from 'node:path';
 import { stat } from '../../../system/paths/fs.ts';
 import { checkMachine } from '../../../common/checks/machine.ts';
@@ -120,6 +121,15 @@ export async function checkHosts(
   facts: SourceFacts,
   needs: Needs,
 ): Promise<{ obstacles: Obstacle[]; warnings: Remark[] }> {
+  const refusal = volumeNamed(spec, group.volume)?.traits.refusals.site;
+  if (refusal !== undefined)
+    throw new PgorbitError(
+      'usage',
+      `a server can't be adopted onto volume ${group.volume}, which ${refusal}`,
+      {
+        hint: 'create the cluster with `pgorbit up`, and copy the data with pg_dump or logical replication',
+      },
+    );
   const all = Object.values(spec.hosts);
   const isOwn = await ownAddresses(
     all.map(({ address }) => address),

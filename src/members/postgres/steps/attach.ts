@@ -27,7 +27,7 @@ export interface AttachOrder {
 export interface AttachTimes {
   checkpoint: number;
   copy: number;
-  method: 'clone' | 'base backup' | 'reuse of files';
+  method: 'clone' | 'snapshot' | 'base backup' | 'reuse of files';
 }
 
 /** @returns null if the source can't be cloned, so that the member needs a base backup */
@@ -117,7 +117,7 @@ async function underBackup(
 /**
  * Removes the files that concern only the source, and makes the copy a standby's data directory.
  */
-async function makeStandby(member: Member, label: string | null): Promise<void> {
+export async function makeStandby(member: Member, label: string | null): Promise<void> {
   await member.data.finishClone(label);
   await member.storage.releaseLeftWal();
   await member.configurator.becomeStandby();

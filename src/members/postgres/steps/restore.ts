@@ -21,7 +21,7 @@ export async function switchData(
   if (holding.kind !== 'data' || holding.marker.incarnation !== orders.record.incarnation) {
     const prepared = delta === null ? storage.preparedDir(goal.suffix) : place.dir;
     if (delta === null) await storage.openPrepared(goal.suffix);
-    if (traitsOf(place).readsLeftWal)
+    if (traitsOf(place).readsLeftWal && storage.image === undefined)
       for (const writer of goal.writers) await storage.fence(writer, orders.term, true);
     await storage.releaseLeftWal();
     if (delta !== null) await member.delta.overwrite(delta, signal);

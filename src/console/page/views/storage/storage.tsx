@@ -15,6 +15,7 @@ import './storage.css';
 import { t } from './texts.ts';
 import { useMistakes } from './use-mistakes.ts';
 import { verdictOf } from './verdict.ts';
+import { Images } from './images.tsx';
 import { Volume } from './volume.tsx';
 import { repositoriesOf } from '../../../../contract/repositories.ts';
 
@@ -131,9 +132,10 @@ function Storage({ live, group }: ViewProps): JSX.Element {
       {unlisted.map((one) => (
         <Archive key={one.archive.to} archive={one.archive} spans={null} backups={one.backups} />
       ))}
-      {volumes.map((volume) => (
-        <Volume key={volume.name} volume={volume} members={members} />
-      ))}
+      {volumes.map((volume) => {
+        const Shown = volume.images === undefined ? Volume : Images;
+        return <Shown key={volume.name} volume={volume} members={members} />;
+      })}
       {groups.every((one) => one.storage === 'local') && volumes.length === 0 && (
         <Section title={t().storage}>
           <Empty text={t().local} command={VOLUME} />

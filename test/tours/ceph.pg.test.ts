@@ -1,0 +1,151 @@
+/** A tour of a group on a real Ceph, as a user with only `profile rbd`. */
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, expect, vi } from 'vitest';
+import type { VolumeStatus } from '../../src/model/api.ts';
+import { parseLsn } from '../../src/system/lsn.ts';
+import { whyNoCeph } from '../ceph/ceph.ts';
+import { askMember, targetsIn } from '../support/ask.ts';
+import { blocklistOf, cephManifest, clientOf, snapshotsOf, startCeph } from '../support/ceph.ts';
+import type { TestCluster } from '../support/cluster.ts';
+import { connectTo } from '../support/connect.ts';
+import { signal } from '../support/host.ts';
+import { loseAll } from '../support/lose-all.ts';
+import { healthy, Tour, WAIT } from './tour.ts';
+
+// The hooks run in reverse order, so Ceph outlasts the clusters.
+afterAll(() => ceph?.end());
+const tour = new Tour(await whyNoCeph());
+const { step } = tour;
+
+let ceph: Awaited<ReturnType<typeof startCeph>>;
+let cluster: TestCluster;
+let heir: TestCluster;
+let repository: string;
+
+const ask = (sql: string, member?: string) => askMember(cluster, sql, member);
+const volumeOf = async (...args: string[]): Promise<VolumeStatus> =>
+  (await cluster.must<{ volumes: VolumeStatus[] }>(...args)).volumes[0]!;
+const manifestOf = (one: TestCluster, size = '2GB'): string =>
+  cephManifest(one, ceph, {
+    size,
+    more: [`router: { rw: ${one.firstPort + 35} }`, `archive: { to: ${repository} }`],
+  });
+
+async function archived(): Promise<void> {
+  const end = parseLsn((await ask('select pg_current_wal_flush_lsn()'))!);
+  await expect
+    .poll(async () => parseLsn((await cluster.group()).archive?.lsn ?? '0/0'), WAIT)
+    .toBeGreaterThanOrEqual(end);
+}
+
+step('`up` creates one image, whose replicas share a snapshot', async () => {
+  ceph = await startCeph();
+  cluster = await tour.open();
+  repository = join(cluster.folder, 'backups');
+  await cluster.up(manifestOf(cluster));
+  expect(await ceph.admin('rbd', 'ls', 'databases')).toBe('test.main\n');
+  const [name, ...others] = await snapshotsOf(ceph, 'test');
+  expect(others).toEqual([]);
+  expect(await volumeOf('status')).toMatchObject({
+    driver: 'rbd',
+    images: [{ name: 'databases/test.main', snapshots: [{ name, members: ['n2', 'n3'] }] }],
+  });
+  await ask("create table notes as select 'first' note");
+  await ask("select pg_create_physical_replication_slot('mine', true)");
+  await tour.startWriter(() => targetsIn(cluster));
+});
+
+step('`doctor` warns of a pool with one copy, and `volume du` measures in Ceph', async () => {
+  const { stdout } = await cluster.cli('doctor');
+  expect(stdout).toContain('the pool databases accepts writes with one copy');
+  expect((await volumeOf('volume', 'du')).images![0]!.stored).toBeGreaterThan(20 * 2 ** 20);
+});
+
+step('`switchover` moves the image with its slots, and fences the old client', async () => {
+  const { address } = await clientOf(cluster, 'n1');
+  const reader = (await cluster.member('n3')).pid;
+  await cluster.must('switchover', '--to', 'n2');
+  await healthy(cluster);
+  expect(await blocklistOf(ceph)).toMatchObject({ [address]: 10 });
+  const slots = "select count(*) from pg_replication_slots where slot_name = 'mine'";
+  expect([await ask(slots), await ask(slots, 'n1')]).toEqual(['1', '0']);
+  await ask("select pg_drop_replication_slot('mine')");
+  expect((await cluster.member('n3')).pid).toBe(reader);
+});
+
+step('a failover keeps a commit that only the image has', async () => {
+  const findSenders = () => ask("select string_agg(pid::text, ' ') from pg_stat_replication");
+  const senders = (await vi.waitUntil(findSenders, WAIT))!.split(' ').map(Number);
+  signal(senders, 'SIGSTOP');
+  await ask("update notes set note = 'not streamed'");
+  await cluster.killWithAgent('n2');
+  signal(senders, 'SIGKILL');
+  await expect.poll(async () => (await cluster.group()).primary, WAIT).toMatch(/^n[13]$/);
+  expect(await ask('table notes')).toBe('not streamed');
+  await cluster.must('up');
+  await healthy(cluster);
+  expect(await ask('table notes', 'n2')).toBe('not streamed');
+});
+
+step('`volume grow` enlarges it, and `volume reclaim --reclone` frees old snapshots', async () => {
+  await cluster.must('volume', 'grow', 'main', '--size', '3GB');
+  await expect.poll(async () => (await volumeOf('status')).bytes.total, WAIT).toBeGreaterThan(3e9);
+  const [oldest] = await snapshotsOf(ceph, 'test');
+  await cluster.must('volume', 'reclaim', '--reclone');
+  await expect.poll(() => snapshotsOf(ceph, 'test'), WAIT).not.toContain(oldest);
+});
+
+step(
+  '`restore --in-place` keeps the former data in the image, also after a `switchover`',
+  async () => {
+    await cluster.must('backup');
+    await tour.stopWriter();
+    await ask("select pg_create_restore_point('right')");
+    await ask("update notes set note = 'wrong'");
+    await archived();
+    await cluster.must('restore', '--in-place', '--at', 'right', '--yes');
+    expect(await ask('table notes')).toBe('not streamed');
+    await cluster.must('switchover');
+    await cluster.must('restore', '--undo', '--yes');
+    expect(await ask('table notes')).toBe('wrong');
+    await cluster.must('restore', '--discard', '--yes');
+  },
+);
+
+step('when all machines are lost, only `up --take-over` continues with the image', async () => {
+  await ask("update notes set note = 'last'");
+  const [former] = await targetsIn(cluster);
+  await loseAll(cluster);
+  heir = await tour.open();
+  repository = join(heir.folder, 'backups');
+  const file = join(heir.folder, 'work', 'manifest.yaml');
+  await writeFile(file, manifestOf(heir, '3GB'));
+  expect(await heir.cli('up', file)).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining('the image databases/test.main exists'),
+  });
+  await heir.must('up', file, '--take-over');
+  expect(await askMember(heir, 'table notes', 'n3')).toBe('last');
+  const { port } = await heir.primary();
+  await expect(connectTo({ ...former!, port })).rejects.toThrow('password authentication failed');
+});
+
+step(
+  'the old machines can neither attach nor `destroy` the image, but the new ones can',
+  async () => {
+    const { pid } = await heir.primary();
+    const returned = await cluster.cli('up', '--timeout', '10s');
+    expect(returned.stderr).toContain('has taken the image databases/test.main over');
+    expect(await cluster.must('destroy', '--yes')).toMatchObject({
+      kept: ["the image databases/test.main is not this cluster's"],
+    });
+    await askMember(heir, "update notes set note = 'after'");
+    expect((await heir.primary()).pid).toBe(pid);
+    await heir.must('destroy', '--yes');
+    // Ceph frees the objects of removed snapshots in the background.
+    await expect
+      .poll(() => ceph.admin('rados', '--pool', 'databases', 'ls'), WAIT)
+      .not.toMatch(/pgorbit|rbd_data/);
+  },
+);
