@@ -2,7 +2,8 @@
 import type { Prng } from '../kernel/prng.ts';
 import { ModelPostgres } from '../model/postgres.ts';
 import type { Server } from '../model/server.ts';
-import { CLIENT_HOST, type World } from '../world/world.ts';
+import { CLIENT_HOST } from '../world/network.ts';
+import type { World } from '../world/world.ts';
 import type { Fault } from './fault.ts';
 import { freezeAgent } from './hosts.ts';
 

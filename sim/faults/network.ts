@@ -1,6 +1,7 @@
 /** Network faults: all kinds of partitions, and messages that are lost, delayed or duplicated. */
 import type { Prng } from '../kernel/prng.ts';
-import { CLIENT_HOST, type World } from '../world/world.ts';
+import { CLIENT_HOST } from '../world/network.ts';
+import type { World } from '../world/world.ts';
 import type { Fault } from './fault.ts';
 
 export const NETWORK_FAULTS: Record<string, Fault> = {

@@ -4,7 +4,8 @@
  * counts once its client knows that it was successful.
  */
 import { ModelPostgres } from '../model/postgres.ts';
-import { CLIENT_HOST, type World } from '../world/world.ts';
+import { CLIENT_HOST } from '../world/network.ts';
+import type { World } from '../world/world.ts';
 
 /** The maximum number of transactions on one server that wait for followers. */
 const CLIENTS = 10;

@@ -6,7 +6,8 @@ import type { ClientPurpose } from '../../src/contract/member-files.ts';
 import { Mount, type DiskState } from '../model/mount.ts';
 import type { Folder } from './disks.ts';
 import { Image } from './images.ts';
-import { CLIENT_HOST, type World } from './world.ts';
+import { CLIENT_HOST } from './network.ts';
+import type { World } from './world.ts';
 
 /** After this long, Ceph drops a silent client from the image's watchers. */
 export const WATCH_MS = 30_000;

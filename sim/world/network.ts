@@ -6,6 +6,9 @@
 import type { Clock } from '../kernel/clock.ts';
 import type { Prng } from '../kernel/prng.ts';
 
+/** The host of clients that do not run on a member's host. */
+export const CLIENT_HOST = 'c1';
+
 /** The interval at which a blocked TCP connection retransmits, in ms. */
 const RETRY_MS = 200;
 /** How long two agents need at most to notice a broken link, and to connect through a third. */

@@ -18,9 +18,6 @@ import { Store } from './store.ts';
 import { ALL_RULES, type Rules } from './switches.ts';
 import type { Topology } from './topology.ts';
 
-/** The host of clients that do not run on a member's host. */
-export const CLIENT_HOST = 'c1';
-
 /** How long an agent needs after a start or a pause to check its members and act, in ms. */
 const ATTENTIVE_MS = 500;
 
