@@ -58,6 +58,7 @@ async function firstBroken(name: string, options: Wanted, rules: string[]): Prom
 const LOST = ['lost-commit'];
 const shared: Wanted = { topology: 'shared-async' };
 const network: Wanted = { topology: 'network-async', wishes: 'none' };
+const ceph: Wanted = { topology: 'ceph-async', wishes: 'none' };
 const quorum: Wanted = { topology: 'local-quorum' };
 const lasting: Wanted = { ...quorum, faults: ['kill-any'], wishes: 'none', checkRecovery: true };
 /** The old primary is unreachable, and resumes just when the voters give their promises. */
@@ -365,6 +366,51 @@ describe('the simulation finds a violation: without', () => {
       'asking the servers, a router without its agent passes its check in front of a replica',
       { ...lasting, longFault: 'absent-agent', rules: { askServers: false } },
       ['write-check'],
+    ],
+    [
+      'the blocklist, a former writer can still write',
+      { ...ceph, rules: { blocklist: false }, faults: ['leave-with-ceph'] },
+      ['two-writers'],
+    ],
+    [
+      'reading the blocklist back, a client wakes after its entry has expired',
+      { ...ceph, rules: { blocklistReadBack: false }, faults: ['short-entry'] },
+      ['two-writers'],
+    ],
+    [
+      'the check of the OSD map, an OSD serves both writers',
+      { ...ceph, rules: { newOsdMap: false }, faults: ['maps-lag', 'leave-with-ceph'] },
+      ['two-writers'],
+    ],
+    [
+      'the writer in the consensus, one that the register has lost is not fenced',
+      {
+        ...ceph,
+        rules: { writerInConsensus: false },
+        faults: ['lose-register-entries', 'leave-with-ceph'],
+      },
+      ['two-writers'],
+    ],
+    [
+      'the writer in the register, a late client writes after a take-over',
+      { ...ceph, rules: { writerInRegister: false }, faults: ['take-over'] },
+      ['two-writers'],
+    ],
+    [
+      'the terms in the register, an agent with old orders fences its successor',
+      { ...ceph, rules: { laterTermSeen: false }, faults: ['old-orders'] },
+      ['fenced-successor'],
+    ],
+    [
+      'the readers in the register, a replica that was away reads a removed snapshot',
+      {
+        ...ceph,
+        rules: { readerInRegister: false },
+        longFault: 'ceph-absent-reader',
+        checkRecovery: true,
+        faults: ['kill-any'],
+      },
+      ['zeros'],
     ],
     [
       'the relay, one broken link costs the primary',

@@ -65,6 +65,13 @@ describe('simulated groups', () => {
     },
   );
 
+  it('never write again after another cluster has taken their image over', async () => {
+    for (let seed = 1; seed <= (EVERYTHING ? 200 : 10); seed += 1) {
+      const wanted = { topology: 'ceph-async', faults: ['take-over'], wishes: 'none' } as const;
+      expect((await runSeed({ ...wanted, seed, checkRecovery: false })).violation).toBeNull();
+    }
+  });
+
   it('drop the WAL of an absent new member when a reverted primary resumes', async () => {
     expect((await runSeed({ seed: 31714 })).violation).toBeNull();
   });

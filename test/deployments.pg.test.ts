@@ -1,4 +1,4 @@
-/** The five deployments of the README, each from its example, and through a failover under a writer. */
+/** The six deployments of the README, each from its example, and through a failover under a writer. */
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
@@ -8,7 +8,7 @@ import { Writer } from './support/writer.ts';
 
 const WAIT = { timeout: 150_000, interval: 200 };
 
-test('the README has five', () => expect(EXAMPLES).toHaveLength(5));
+test('the README has six', () => expect(EXAMPLES).toHaveLength(6));
 
 for (const example of EXAMPLES) {
   const whyNot = whyNotExample(example);

@@ -1,4 +1,6 @@
 /** Single faults that last, in a healthy group with the default timeouts. */
+import { SNAPSHOT_HOLD_MS } from '../../src/model/ceph.ts';
+import { freezeHost } from '../faults/hosts.ts';
 import { cutLink } from '../faults/network.ts';
 import type { Prng } from '../kernel/prng.ts';
 import { Violation } from '../kernel/violation.ts';
@@ -66,6 +68,18 @@ export const LONG_FAULTS = {
     await clock.run(clock.now + 20_000);
     if (!primary.open || store.documents.record!.value.term !== term)
       throw new Violation('ceph-trouble', `Ceph was ${what}, which has ended ${primary.member}`);
+  },
+
+  /** A replica's machine sleeps for longer than it holds its snapshot. */
+  async 'ceph-absent-reader'(world: World, random: Prng): Promise<void> {
+    const { clock, disks } = world;
+    const { host: primary } = disks.servers.find(({ open }) => open)!;
+    const host = disks.servers.find((one) => one.host !== primary)?.host;
+    // This fault takes long to simulate.
+    if (host === undefined || random.chance(0.8)) return;
+    const ms = SNAPSHOT_HOLD_MS + 150_000;
+    freezeHost(world, random, host, ms);
+    await clock.run(clock.now + ms);
   },
 
   /** The property ceph-lost: if only the primary's machine has lost Ceph, another one takes over. */

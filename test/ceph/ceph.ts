@@ -120,7 +120,11 @@ export class TestCeph {
       ...more: string[]
     ): Promise<string> =>
       this.#run(
-        ...['ceph-authtool', keyring, ...more, '--gen-key', '--name', name],
+        'ceph-authtool',
+        keyring,
+        ...more,
+        '--gen-key',
+        `--name=${name}`,
         ...Object.entries(caps).flatMap((cap) => ['--cap', ...cap]),
       );
     await addKey('mon.', { mon: 'allow *' }, '--create-keyring');

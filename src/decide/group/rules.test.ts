@@ -790,6 +790,28 @@ const TESTS: Record<string, () => void> = {
     scene.report('n1', { upgrade: { number: 2, doing: 'done', done: true } });
     expect(scene.decide().upgraded).toEqual(upgraded);
   },
+  writer: () => {
+    const scene = new Scene();
+    scene.spec.isOnCeph = true;
+    const ask = (member: string, term: number, address: string, ...fenced: string[]) =>
+      scene.report(member, { writer: { term, address, fenced } }).decide().writers;
+    expect(ask('n2', 1, 'a'), 'not the primary').toBeUndefined();
+    expect(ask('n1', 0, 'a'), 'of an earlier term').toBeUndefined();
+    expect(ask('n1', 1, 'a')).toEqual([{ term: 1, address: 'a' }]);
+    expect(ask('n1', 1, 'b'), 'it has not fenced a').toEqual([{ term: 1, address: 'a' }]);
+    expect(ask('n1', 1, 'c', 'a')).toEqual([{ term: 1, address: 'c' }]);
+  },
+  snapshots: () => {
+    const scene = new Scene();
+    scene.spec.isOnCeph = true;
+    scene.report('n2', { overlay: { snapshot: 's', bytes: 0 } }).decide();
+    expect(scene.member('n2').snapshot).toBe('s');
+    scene.report('n2', down(true)).decide();
+    scene.decide(590_000);
+    expect(scene.member('n2').snapshot).toBe('s');
+    scene.decide(20_000);
+    expect(scene.member('n2').snapshot).toBeUndefined();
+  },
   'forget-replaced': () => {
     const scene = new Scene();
     const replaced = [{ number: 1, incarnation: 1, since: '' }];

@@ -56,7 +56,7 @@ export interface CephFacts {
 export function judgeCeph(facts: CephFacts): Finding | null {
   const { isWriter, failure, isClientStopped, isWaiting, fullPool } = facts;
   const warn = (
-    code: Finding['code'],
+    code: 'storage-silent' | 'storage-slow' | 'storage-full' | 'fence-unavailable',
     message: string,
     hint = 'see `pgorbit doctor` on its host',
   ): Finding => ({

@@ -11,9 +11,15 @@ const PROGRAMS = {
   export: { nbdkit: 'nbdkit', 'mkfs.xfs': 'xfsprogs', flock: 'util-linux' },
   attach: { nbdfuse: 'libnbd-bin', losetup: 'mount', unshare: 'util-linux' },
   ceph: {
-    ...{ rbd: 'ceph-common', rados: 'ceph-common', ceph: 'ceph-common' },
-    ...{ 'qemu-nbd': 'qemu-utils qemu-block-extra', 'qemu-img': 'qemu-utils qemu-block-extra' },
-    ...{ nbdfuse: 'libnbd-bin', 'mkfs.xfs': 'xfsprogs', losetup: 'mount', unshare: 'util-linux' },
+    rbd: 'ceph-common',
+    rados: 'ceph-common',
+    ceph: 'ceph-common',
+    'qemu-nbd': 'qemu-utils qemu-block-extra',
+    'qemu-img': 'qemu-utils qemu-block-extra',
+    nbdfuse: 'libnbd-bin',
+    'mkfs.xfs': 'xfsprogs',
+    losetup: 'mount',
+    unshare: 'util-linux',
   },
 };
 

@@ -61,6 +61,7 @@ export class World {
     n1: reportOn('n1', {
       ...server,
       retained: { pgorbit_n2: 64 },
+      overlay: { snapshot: 's', bytes: GB },
       userSlots: [slotOf('feed')],
       disk: {
         freeBytes: 50 * GB,
@@ -216,6 +217,7 @@ export class World {
           path: '/volume',
           bytes: { total: 100 * GB, free: 50 * GB, shared: GB, logical: 2 * GB },
           members: [],
+          images: [{ name: 'pool/shop.main', group: 'main', total: GB, free: GB, snapshots: [] }],
           warning: null,
         },
       ],
