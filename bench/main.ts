@@ -18,6 +18,7 @@ const BENCHES: Record<string, () => Promise<{ bench: Bench }>> = {
   backup: () => import('./backup.ts'),
   basebackup: () => import('./basebackup.ts'),
   branch: () => import('./branch.ts'),
+  ceph: () => import('./ceph.ts'),
   space: () => import('./space.ts'),
   stack: () => import('./stack.ts'),
   failover: () => import('./failover.ts'),

@@ -21,8 +21,8 @@ import { significant } from './lib/stats.ts';
 const GB = 1024 ** 3;
 const REPLICAS = 3;
 /** With few clients, slow flushes would keep them below this rate. */
-const WRITERS = ['--client=24', '--rate=200'];
-const READERS = ['--client=6', '--rate=100', '--select-only', '--protocol=prepared'];
+export const WRITERS = ['--client=24', '--rate=200'];
+export const READERS = ['--client=6', '--rate=100', '--select-only', '--protocol=prepared'];
 const DF_MS = 5_000;
 /** Reading all extents takes seconds, and slows the writers down. */
 const EXTENTS_MS = 30_000;
@@ -103,7 +103,7 @@ async function measure({ quick, only, say }: BenchContext): Promise<Row> {
   }
 }
 
-const errorsOf = ({ failed, errors, code }: LoadResult): number =>
+export const errorsOf = ({ failed, errors, code }: LoadResult): number =>
   failed + Math.max(errors.length, Number(code !== 0));
 
 /** Each reclone increases the incarnation of its member. */
@@ -126,7 +126,11 @@ export async function load(uri: string, seconds: number, options: string[]): Pro
   return readLoad(code, stdout, stderr);
 }
 
-async function sample<T>(seconds: number, everyMs: number, look: () => Promise<T>): Promise<T[]> {
+export async function sample<T>(
+  seconds: number,
+  everyMs: number,
+  look: () => Promise<T>,
+): Promise<T[]> {
   const looks: T[] = [];
   for (const end = performance.now() + seconds * 1000; performance.now() < end;) {
     await sleep(Math.min(everyMs, end - performance.now()));

@@ -4,7 +4,7 @@
  * only platforms that pgorbit supports: little-endian with 8-byte alignment.
  */
 import { join } from 'node:path';
-import { readFile } from '../system/paths/fs.ts';
+import { open, readFile } from '../system/paths/fs.ts';
 import { PgorbitError, errnoOf } from '../system/errors.ts';
 import { task } from '../system/account.ts';
 import { sleep } from '../system/lifecycle.ts';
@@ -145,6 +145,27 @@ export function setInRecovery(bytes: Buffer, end: { timeline: number; lsn: Lsn }
   bytes.writeBigUInt64LE(end.lsn, afterCheckpoint + 8);
   bytes.writeUInt32LE(end.timeline, afterCheckpoint + 16);
   bytes.writeUInt32LE(crc32c(bytes.subarray(0, crc)), crc);
+}
+
+/**
+ * A promotion leaves its position as the minimum recovery point until the next checkpoint. A standby
+ * on the files of such a primary would take that for consistent, and answer queries from later pages.
+ * Without it, the standby first replays all WAL that it has.
+ */
+export async function forgetPromotionPoint(dataDir: string): Promise<void> {
+  const file = await open(controlFile(dataDir), 'r+');
+  try {
+    const bytes = await file.readFile();
+    const { state, minRecoveryPoint } = parseControlFile(bytes, controlFile(dataDir));
+    if (!['in production', 'shutting down'].includes(state) || minRecoveryPoint === '0/0') return;
+    const { afterCheckpoint, crc } = layoutOf(bytes)!;
+    bytes.writeBigUInt64LE(0n, afterCheckpoint + 8);
+    bytes.writeUInt32LE(crc32c(bytes.subarray(0, crc)), crc);
+    await file.write(bytes, 0, crc + 4, 0);
+    await file.sync();
+  } finally {
+    await file.close();
+  }
 }
 
 export const controlFile = (dataDir: string): string => join(dataDir, 'global', 'pg_control');

@@ -20,7 +20,7 @@ import {
 } from './basebackup/basebackup.ts';
 import { changedFiles, EDITED } from './changed-files.ts';
 import { CONFIG_FILE, stripAutoConf, writeConfig } from './config.ts';
-import { controlFile, readControlFile, type ControlData } from './control.ts';
+import { forgetPromotionPoint, controlFile, readControlFile, type ControlData } from './control.ts';
 import { renderIdent } from './hba.ts';
 import { cleanForeignCopy } from './foreign/clean.ts';
 import { foreignTarget } from './foreign/server.ts';
@@ -247,6 +247,7 @@ const finishClone = task(
   async ({ dataDir, label }: Place & { label: string | null }) => {
     for (const name of SOURCES_OWN) await rm(join(dataDir, name), { force: true });
     if (label !== null) await replaceFile(join(dataDir, 'backup_label'), label);
+    else await forgetPromotionPoint(dataDir);
   },
 );
 

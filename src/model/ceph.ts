@@ -17,7 +17,6 @@ export const imageName = (cluster: string, group: string): string => `${cluster}
 
 /** A client of Ceph that may write to the image, by the address that a blocklist names. */
 export const imageWriter = object({ term: number, address: text });
-export type ImageWriter = TypeOf<typeof imageWriter>;
 
 /** A client that waits to be recorded as the writer, and the addresses that it has seen fenced. */
 export const writerRequest = object({ term: number, address: text, fenced: texts });

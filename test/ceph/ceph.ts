@@ -3,7 +3,7 @@
  * folder, on one address and on free ports.
  */
 import { randomUUID } from 'node:crypto';
-import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { CephPool } from '../../src/model/ceph.ts';
 import { commandOf, identify, isAlive, sendSignal } from '../../src/system/proc.ts';
@@ -152,6 +152,7 @@ export class TestCeph {
       ...starting,
       this.admin('ceph', 'auth', 'get-or-create', `client.${user}`, ...caps, '-o', this.keyring),
     ]);
+    await chmod(this.keyring, 0o600);
     await this.admin('ceph', 'osd', 'pool', 'create', pool, '16', '16');
     await this.admin('rbd', 'pool', 'init', pool);
   }

@@ -80,7 +80,7 @@ const sparse = (): object => ({
   cluster: 'shop',
   notify: [{ url: 'https://example.org/hook' }],
   hosts: { h1: { address: '127.0.0.1' } },
-  volumes: { main: { path: '/srv/main' } },
+  volumes: { main: { path: '/srv/main' }, remote: { ceph: { pool: 'p' }, size: '1GB' } },
   groups: {
     main: {
       volume: 'main',
@@ -101,6 +101,7 @@ function specWith(values: Record<string, string>): ClusterSpec {
   for (const [name, value] of Object.entries(values)) {
     const path = name
       .replace('members.NAME', 'members.other')
+      .replace('NAME.ceph', 'remote.ceph')
       .replace('NAME.pgbouncer', 'pooled.pgbouncer')
       .replaceAll('NAME', 'main')
       .split('.');

@@ -4,6 +4,7 @@ import { whyNoLab } from '../../chaos/machines/lab.ts';
 import { findPgBouncer } from '../../src/engine/pgbouncer.ts';
 import { fullBuild } from '../../src/engine/testing/full-builds.ts';
 import { findCitus } from '../../src/sharding/testing/find-citus.ts';
+import { whyNoCeph } from '../ceph/ceph.ts';
 import { BEFORE_RELEASE } from './files.ts';
 import type { Step } from './steps.ts';
 
@@ -54,6 +55,11 @@ export const releaseSteps = (): Step[] => [
     whyNot: async () =>
       (await findPgBouncer()) === null ? 'pgbouncer is not installed' : whyNoLab(),
   },
+  {
+    name: 'chaos-ceph',
+    command: npm('chaos', '--topology', 'ceph', '--rounds', '20', '--seed', '1'),
+    whyNot: async () => (await whyNoCeph()) ?? whyNoLab(),
+  },
   { name: 'chaos-sharded', command: npm('chaos:sharded'), whyNot: whyNoLab },
   long('generators', BEFORE_RELEASE.generators),
   long('earlier-releases', BEFORE_RELEASE['earlier-releases']),
@@ -71,6 +77,11 @@ export const releaseSteps = (): Step[] => [
   {
     name: 'pgbouncer',
     command: ['test/debian/with-pgbouncer.sh', 'npx', 'vitest', 'run', 'test/pgbouncer'],
+    whyNot: async () => missingProgram('mmdebstrap') ?? whyNoLab(),
+  },
+  {
+    name: 'ceph',
+    command: ['test/debian/with-ceph.sh', 'npx', 'vitest', 'run', 'test/tours/ceph', 'test/ceph'],
     whyNot: async () => missingProgram('mmdebstrap') ?? whyNoLab(),
   },
   // With Citus installed, the steps `tours` and `long` also run the tests of sharding on it.

@@ -11,7 +11,7 @@ import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
 import { postgresOsUser } from '../../system/os-user.ts';
 import { listImages, openImage } from '../../volume/ceph/image.ts';
-import { requireMeansForCeph } from '../../volume/ceph/needs.ts';
+import { requireMeansForCeph, requireSecretKey } from '../../volume/ceph/needs.ts';
 import { destroyImage } from '../../volume/ceph/ownership.ts';
 import { poolIsFull } from '../../volume/ceph/programs.ts';
 import type { Finding } from './finding.ts';
@@ -89,7 +89,9 @@ export async function checkCeph(specs: readonly ClusterSpec[]): Promise<Omit<Fin
   const pools = specs.flatMap(poolsOf);
   let warning: Omit<Finding, 'what'> | null = null;
   for (const pool of pools) {
-    await requireMeansForCeph(pool, await postgresOsUser());
+    const postgres = await postgresOsUser();
+    await requireMeansForCeph(pool, postgres);
+    await requireSecretKey(pool, postgres);
     await listImages(pool);
     const { isFull, minSize } = await openImage(pool, '').osdMap();
     if (isFull) throw poolIsFull(pool.pool);

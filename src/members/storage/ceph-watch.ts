@@ -41,7 +41,7 @@ export const tablespaceOutside = (): PgorbitError =>
     },
   );
 
-export interface CephFacts {
+interface CephFacts {
   isWriter: boolean;
   /** Why the last requests of this machine have failed. */
   failure: ErrorReport | null;
@@ -53,7 +53,7 @@ export interface CephFacts {
 }
 
 /** Pure. */
-export function judgeCeph(facts: CephFacts): Finding | null {
+function judgeCeph(facts: CephFacts): Finding | null {
   const { isWriter, failure, isClientStopped, isWaiting, fullPool } = facts;
   const warn = (
     code: 'storage-silent' | 'storage-slow' | 'storage-full' | 'fence-unavailable',
@@ -103,8 +103,8 @@ export class CephWatch {
   problems: MemberProblem[] = [];
   /** Of the member's file system. */
   space: DiskSpace | null = null;
-  /** Set when the member has to give its overlay up. */
-  isOverlayFull = false;
+  /** Set when the member has to give up its overlay on this snapshot. */
+  spoiled: { snapshot: string; why: string } | null = null;
   readonly #of: Watched;
   readonly #user: User;
   readonly #upkeep: ImageUpkeep;
@@ -147,7 +147,7 @@ export class CephWatch {
     if (clock.now() >= this.#probeAt)
       this.#begin('asking Ceph', () => this.#probe(purpose, isWaiting));
     if (is === 'working' || is === 'silent')
-      this.#begin('measuring', () => this.#measure(isWriter));
+      this.#begin('measuring', () => this.#measure(purpose?.snapshot));
     else this.space = null;
     const { error = null, times = 0 } = this.#failure ?? {};
     const found = judgeCeph({
@@ -189,6 +189,9 @@ export class CephWatch {
     try {
       const register = new Register(image.name, await image.entries({ timeoutMs }));
       if (orders().systemIdentifier !== null) register.requireOwner(place.clusterId);
+      // Its client has been blocklisted, but notices only when it needs a page that the overlay lacks.
+      if (purpose?.snapshot !== undefined && !register.isReadable(purpose.snapshot))
+        this.#spoil(purpose.snapshot, 'its snapshot has been removed');
       const isFull = isWaiting && (await image.osdMap({ timeoutMs })).isFull;
       this.#fullPool = isFull ? orders().ceph!.pool.pool : null;
       const { error, times = 0, at = 0 } = this.#failure ?? {};
@@ -223,17 +226,22 @@ export class CephWatch {
       isWriter && (await machine.hasLinkedTablespaces(place.dir, account));
   }
 
-  async #measure(isWriter: boolean): Promise<void> {
+  async #measure(snapshot: string | undefined): Promise<void> {
     const { place, environment, folder } = this.#of;
     const { machine } = environment;
-    if (!isWriter) {
+    if (snapshot !== undefined) {
       const home = await machine.diskSpace(place.homeDir);
-      this.isOverlayFull = home.freeBytes < overlayReserve(home);
-      if (this.isOverlayFull) this.#user.wake();
+      if (home.freeBytes < overlayReserve(home))
+        this.#spoil(snapshot, `the disk of ${place.homeDir} is nearly full`);
     }
     const space = await machine.diskSpace(place.dir);
     // Without the mount, that is the space of /run.
     if (await machine.attachments.works(folder, false)) this.space = space;
+  }
+
+  #spoil(snapshot: string, why: string): void {
+    this.spoiled = { snapshot, why };
+    this.#user.wake();
   }
 
   #tablespaces(isWriter: boolean): Finding[] {

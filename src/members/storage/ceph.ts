@@ -11,6 +11,7 @@ import type { DiskSpace } from '../../model/disk.ts';
 import type { MemberProblem, MemberReport } from '../../model/report.ts';
 import type { KeptFolder } from '../../model/restore.ts';
 import { stallTimeoutOf } from '../../model/stall.ts';
+import { allEnded } from '../../system/all-ended.ts';
 import { hasCode, PgorbitError, toReport, type ErrorReport } from '../../system/errors.ts';
 import type { Lsn } from '../../system/lsn.ts';
 import type { ClientTarget } from '../../volume/ceph/client.ts';
@@ -108,7 +109,7 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
     if (this.#watch === null) this.#overlay = await ceph.overlays.find(this.place.homeDir);
     this.#user = user;
     this.#watch ??= this.#newWatch(user);
-    if (this.#watch.isOverlayFull) await this.#dropFullOverlay(user);
+    await this.#dropSpoiledOverlay(user, this.#watch);
     const [state, purpose] = [attachments.stateOf(this.#folder), this.#purpose];
     if (state.is === 'ended') return this.#giveUp(user, state.why);
     if (state.is === 'none' && user.runs()) return this.#giveUp(user, 'its attachment is gone');
@@ -182,8 +183,10 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
     if (this.#overlay === null) return void (this.#lost = null);
     const { clients, overlays } = this.#machine.ceph;
     const { homeDir, dir, clusterId } = this.place;
-    const [{ snapshot }, { size }, image] = [this.#overlay, this.#ceph, this.#open(signal)];
-    const register = await Register.read(image);
+    const [{ snapshot }, image] = [this.#overlay, this.#open(signal)];
+    const [register, info] = await allEnded([Register.read(image), image.info()]);
+    // The image is larger after a take-over with an old manifest.
+    const size = Math.max(this.#ceph.size, info?.size ?? 0);
     register.requireOwner(clusterId);
     if (!register.isReadable(snapshot)) return this.#dropOverlay(`its snapshot has been removed`);
     await this.#detach(false);
@@ -223,12 +226,13 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
       });
   }
 
-  async #dropFullOverlay(user: User): Promise<void> {
-    if (this.#overlay !== null && !this.#holdsImage) {
-      user.expectExit();
-      await this.#dropOverlay(`the disk of ${this.place.homeDir} is nearly full`);
-    }
-    this.#watch!.isOverlayFull = false;
+  async #dropSpoiledOverlay(user: User, watch: CephWatch): Promise<void> {
+    const { spoiled } = watch;
+    watch.spoiled = null;
+    if (spoiled === null || spoiled.snapshot !== this.#overlay?.snapshot || this.#holdsImage)
+      return;
+    user.expectExit();
+    await this.#dropOverlay(spoiled.why);
   }
 
   override release(): void {
@@ -412,7 +416,7 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
   }
 
   override async dropPrepared(except: string | undefined): Promise<void> {
-    if (this.#holdsImage) await super.dropPrepared(except);
+    if (this.term !== null) await super.dropPrepared(except);
   }
 
   /** A snapshot has them too, but they are not the replica's. */

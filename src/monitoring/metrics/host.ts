@@ -64,12 +64,12 @@ const OF_IMAGES = family(
   ({ status }) => status?.volumes.flatMap(({ images = [] }) => images) ?? [],
   { ...OF_CLUSTER, group: ({ group }) => group, image: ({ name }) => name },
   {
-    pgorbit_image_size_bytes: [
-      'On Ceph: the size of the file system in the image. Needs a leading agent.',
+    pgorbit_group_image_size_bytes: [
+      'On Ceph: the size of the file system in the image.',
       ({ total }) => total,
     ],
-    pgorbit_image_free_bytes: ['The free space there.', ({ free }) => free],
-    pgorbit_image_snapshots: [
+    pgorbit_group_image_free_bytes: ['The free space there.', ({ free }) => free],
+    pgorbit_group_image_snapshots: [
       'The snapshots of the image that replicas hold.',
       ({ snapshots }) => snapshots.length,
     ],

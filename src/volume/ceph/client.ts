@@ -27,7 +27,7 @@ import type { ClientIdentity } from './fence.ts';
 import { requireMeansForCeph } from './needs.ts';
 
 /** Commits wait for Ceph however long it takes. The agent ends a client that has to go. */
-export const NO_TIMEOUT_MS = 2 ** 40;
+const NO_TIMEOUT_MS = 2 ** 40;
 const CONNECT_MS = 20_000;
 const ADMIN_MS = 5_000;
 
@@ -65,7 +65,9 @@ const ownSection = ({ user, keyring }: CephPool): string =>
 
 /** The client's last request in Ceph's log. An earlier address only fetches the configuration. Pure. */
 export function identityIn(log: string): ClientIdentity | null {
-  const requests = log.matchAll(/ -- (?:v[12]:)?(\S+:0\/\d+) --> .* osd_op\(.* e(\d+)\) v\d+ /g);
+  const requests = log.matchAll(
+    / -- (?:v[12]:)?(\S+:0\/\d+) --> .* osd_op\(.* e(\d+)\)(?: v\d+)? -- /g,
+  );
   const [, address, epoch] = [...requests].at(-1) ?? [];
   return address === undefined ? null : { address, epoch: Number(epoch) };
 }

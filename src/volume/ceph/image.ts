@@ -1,6 +1,7 @@
 /** The calls to Ceph that concern one RBD image. Each is one program, and decides nothing. */
 import type { CephPool } from '../../model/ceph.ts';
-import { callCeph, Missing, type CallOptions, type CephProgram } from './programs.ts';
+import { hasCode } from '../../system/errors.ts';
+import { callCeph, Missing, poolIsFull, type CallOptions, type CephProgram } from './programs.ts';
 
 export interface OsdMap {
   epoch: number;
@@ -30,13 +31,14 @@ export interface RbdImage {
   isBlank(id: string): Promise<boolean>;
   /** The bytes that the image and its snapshots take, before replication. It asks for each object. */
   storedBytes(options?: CallOptions): Promise<number>;
+  /** Also continues a removal that was interrupted, after which info() finds nothing. */
   remove(options?: CallOptions): Promise<void>;
   metadata(): Promise<Record<string, string>>;
   setMetadata(key: string, value: string): Promise<void>;
 
   /** The addresses of the clients that have opened the image or a snapshot, and are not silent. */
   watchers(): Promise<string[]>;
-  /** The holder of the exclusive lock. `cookie` changes if it has lost touch with the image. */
+  /** The holder of the exclusive lock. `cookie` usually changes if it has lost touch with the image. */
   lock(): Promise<{ address: string; cookie: string } | null>;
   /** An entry that the address has already stays as it is. */
   blocklist(address: string, seconds: number): Promise<void>;
@@ -52,6 +54,7 @@ export interface RbdImage {
  * died, until Ceph forgets it after 30 s. A program that is killed meanwhile is the next such client.
  */
 const CHANGE_MS = 90_000;
+const ASK_MS = 3_000;
 
 const ifMissing =
   <T>(instead: T) =>
@@ -80,21 +83,38 @@ export function openImage(pool: CephPool, image: string, signal?: AbortSignal): 
   const change = (args: string[]): Promise<void> => rbd(args, { timeoutMs: CHANGE_MS });
   const ask = async <T>(args: string[], options?: CallOptions): Promise<T> =>
     JSON.parse((await call('rbd', [...args, '--format=json'], options)) || '{}') as T;
+  const osdMap = async (options?: CallOptions): Promise<OsdMap> =>
+    osdMapOf(await call('ceph', ['osd', 'dump', '--format=json'], options), pool.pool, Date.now());
+  /** A write to a full pool waits. */
+  const explainWait = async (error: unknown): Promise<never> => {
+    const map = hasCode(error, 'host-unreachable')
+      ? await osdMap({ timeoutMs: ASK_MS }).catch(() => null)
+      : null;
+    throw map?.isFull ? poolIsFull(pool.pool) : error;
+  };
   return {
     name,
     entries: async (options) =>
       (await rados(['listomapkeys', register], options).catch(ifMissing('')))
         .split('\n')
         .filter(Boolean),
-    addEntry: async (entry) => void (await rados(['setomapval', register, entry, '-'])),
+    addEntry: async (entry) =>
+      void (await rados(['setomapval', register, entry, '-']).catch(explainWait)),
     removeEntry: async (entry) =>
-      void (await rados(['rmomapkey', register, entry]).catch(ifMissing(''))),
+      void (await rados(['rmomapkey', register, entry]).catch(ifMissing('')).catch(explainWait)),
     removeRegister: async () =>
       void (await rados(['rm', '--force-full', register]).catch(ifMissing(''))),
 
     info: () => ask<{ id: string; size: number }>(['info', name]).catch(ifMissing(null)),
-    // An object map would be wrong after a lock has been broken without a fence.
-    create: (size) => rbd(['create', name, `--size=${size}B`, '--image-feature=exclusive-lock']),
+    // An object map would be wrong after a lock has been broken without a fence. Ceph's configuration may name another pool for data.
+    create: (size) =>
+      rbd([
+        'create',
+        name,
+        `--size=${size}B`,
+        '--image-feature=exclusive-lock',
+        `--data-pool=${pool.pool}`,
+      ]),
     grow: (size) => change(['resize', name, `--size=${size}B`, '--no-progress']),
     isBlank: (id) =>
       rados(['stat', `rbd_data.${id}.${'0'.repeat(16)}`]).then(() => false, ifMissing(true)),
@@ -103,7 +123,7 @@ export function openImage(pool: CephPool, image: string, signal?: AbortSignal): 
       const { images } = await ask<Usage>(['du', name, '--exact'], options);
       return images.reduce((sum, one) => sum + one.used_size, 0);
     },
-    remove: (options) => rbd(['rm', name, '--no-progress'], options),
+    remove: (options) => rbd(['rm', name, '--no-progress'], options).catch(ifMissing(undefined)),
     metadata: () => ask(['image-meta', 'list', name]),
     setMetadata: (key, value) => change(['image-meta', 'set', name, key, value]),
 
@@ -117,10 +137,7 @@ export function openImage(pool: CephPool, image: string, signal?: AbortSignal): 
     },
     blocklist: async (address, seconds) =>
       void (await call('ceph', ['osd', 'blocklist', 'add', address, String(seconds)])),
-    async osdMap(options) {
-      const dump = await call('ceph', ['osd', 'dump', '--format=json'], options);
-      return osdMapOf(JSON.parse(dump) as OsdDump, pool.pool, Date.now());
-    },
+    osdMap,
 
     snapshots: async () =>
       (await ask<{ name: string }[]>(['snap', 'ls', name])).map((one) => one.name),
@@ -131,7 +148,11 @@ export function openImage(pool: CephPool, image: string, signal?: AbortSignal): 
   };
 }
 
-function osdMapOf({ epoch, flags, blocklist, pools }: OsdDump, name: string, now: number): OsdMap {
+/** Pure. */
+export function osdMapOf(dump: string, name: string, now: number): OsdMap {
+  // The monitors of Ceph 18.2.0 to 18.2.4 write these for a pool's scores.
+  const json = dump.replaceAll(/(?<=":)-?(inf|nan)\b/g, 'null');
+  const { epoch, flags, blocklist, pools } = JSON.parse(json) as OsdDump;
   const pool = pools.find((one) => one.pool_name === name);
   const left = Object.entries(blocklist).map(
     ([address, until]) => [address, (Date.parse(until) - now) / 1000] as const,

@@ -5,14 +5,16 @@ import { postgresOsUser } from '../../system/os-user.ts';
 import type { VolumeKind } from '../kind.ts';
 import { NETWORK } from '../network/kind.ts';
 import { openImage } from './image.ts';
-import { requireMeansForCeph } from './needs.ts';
+import { requireMeansForCeph, requireSecretKey } from './needs.ts';
 import { refuseForeignImage, requireTakeable } from './ownership.ts';
 
 export const CEPH: VolumeKind = {
   memberDir: NETWORK.memberDir,
 
   async checkMember({ ceph }, { cluster, clusterId, group }, data) {
-    await requireMeansForCeph(ceph!, await postgresOsUser());
+    const postgres = await postgresOsUser();
+    await requireMeansForCeph(ceph!, postgres);
+    await requireSecretKey(ceph!, postgres);
     const image = openImage(ceph!, imageName(cluster, group));
     if (data === 'taken-over') return void (await requireTakeable(image));
     // The image of a datanode stays when that is removed.

@@ -128,8 +128,11 @@ export async function destroyImage(
   signal?: AbortSignal,
 ): Promise<void> {
   const [before, info] = await allEnded([Register.read(image), image.info()]);
-  if (info === null)
-    return before.owner?.clusterId === clusterId ? image.removeRegister() : undefined;
+  if (info === null) {
+    if (before.owner?.clusterId !== clusterId) return;
+    if (before.has(ENTRY.destroying(clusterId))) await image.remove({ timeoutMs: 0, signal });
+    return image.removeRegister();
+  }
   const refusal = new PgorbitError('not-ours', `the image ${image.name} is not this cluster's`);
   if (before.owner?.clusterId !== clusterId) throw refusal;
   if (!before.has(ENTRY.image(info.id)) && !(await image.isBlank(info.id))) throw refusal;

@@ -4,7 +4,7 @@ import type { CephPool } from '../../model/ceph.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { searchPath } from '../command.ts';
 
-export type CephProgram = 'ceph' | 'rados' | 'rbd';
+export type CephProgram = 'ceph' | 'ceph-conf' | 'rados' | 'rbd';
 
 export interface CallOptions {
   /** 0 for no limit. */
@@ -69,7 +69,7 @@ export function explainCeph(pool: CephPool, command: string, stderr: string): Pg
   const capabilities = `\`ceph auth get-or-create ${client} mon 'profile rbd' osd 'profile rbd pool=${pool.pool}'\``;
   if (KEY_REFUSED.test(stderr))
     return new PgorbitError('permission', `Ceph accepts no key of ${client} from this host`, {
-      hint: `write the output of ${capabilities} to ${pool.keyring ?? `the keyring that ${pool.conf} names, by default /etc/ceph/ceph.${client}.keyring`}`,
+      hint: `write the output of ${capabilities} to ${pool.keyring ?? `the keyring that ${pool.conf} names, by default /etc/ceph/ceph.${client}.keyring`}, and let only root read it`,
     });
   if (/Operation not permitted|Permission denied|EACCES|EPERM/.test(stderr))
     return new PgorbitError('permission', `Ceph does not allow ${client} to run \`${command}\``, {
@@ -86,7 +86,9 @@ export function explainCeph(pool: CephPool, command: string, stderr: string): Pg
     .split('\n')
     .at(-1)
     ?.replaceAll(/AQ[\w+/=]{20,}/g, '(a key)');
-  const isMissing = /\(2\) No such file or directory/.test(said ?? '') && !/conf/.test(said ?? '');
+  const isMissing = /^(?!.*(can't open |config file)).*\(2\) No such file or directory/.test(
+    said ?? '',
+  );
   return new (isMissing ? Missing : PgorbitError)(
     'volume-failed',
     `\`${command}\` failed: ${said}`,

@@ -3,6 +3,7 @@
  * commit, so the successor recovers as the old primary would have after a crash, but as a standby,
  * which then begins a new timeline.
  */
+import { basename, dirname } from 'node:path';
 import { ATTACHING, REPLAYING } from '../../../decide/group/ceph.ts';
 import type { Marker } from '../../../contract/member-files.ts';
 import { PgorbitError } from '../../../system/errors.ts';
@@ -28,6 +29,18 @@ export async function takeImage(
   await member.folder.prepareHome();
   await image.take(async () => void (await stopServer(member, 'immediate')), signal);
   const marker = await environment.machine.readMarker(place.dir);
+  const top = dirname(place.dir);
+  const found =
+    marker === null && orders.goal.kind === 'create' ? await environment.machine.list(top) : [];
+  const kept = found.filter((name) => name.startsWith(`${basename(place.dir)}.`));
+  if (kept.length > 0)
+    throw new PgorbitError(
+      'unsafe',
+      `the former cluster was lost during a restore or an upgrade, and has left ${kept.join(' and ')} in ${top}`,
+      {
+        hint: `rename the one that is to continue to ${basename(place.dir)}`,
+      },
+    );
   // A person has let this cluster take the image over.
   const isInherited =
     orders.goal.kind === 'create' && marker !== null && marker.clusterId !== place.clusterId;

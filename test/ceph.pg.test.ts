@@ -1,0 +1,247 @@
+/** Faults of a real Ceph and of its clients, and the commands that test/tours/ceph.pg.test.ts leaves out. */
+import { chmod, chown, mkdir, readFile, rename, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
+import { needingBuilds } from '../src/engine/testing/full-builds.ts';
+import { sleep } from '../src/system/lifecycle.ts';
+import { postgresOsUser } from '../src/system/os-user.ts';
+import { whyNoCeph } from './ceph/ceph.ts';
+import { askMember } from './support/ask.ts';
+import {
+  blocklistOf,
+  cephManifest,
+  clientOf,
+  snapshotsOf,
+  startCeph,
+  type OnCeph,
+} from './support/ceph.ts';
+import { TestCluster } from './support/cluster.ts';
+import { signal } from './support/host.ts';
+import { loseAll } from './support/lose-all.ts';
+import { OLD_BIN, UPGRADE } from './support/major-upgrade.ts';
+import { healthy, WAIT } from './tours/tour.ts';
+
+const whyNot = await whyNoCeph();
+const skipped = whyNot === null ? '' : ` (skipped: ${whyNot})`;
+const STALL = 'stall_timeout: 4s';
+
+let starting: ReturnType<typeof startCeph> | undefined;
+let clusters = 0;
+afterAll(async () => (await starting)?.end());
+
+async function up(
+  options: (cluster: TestCluster) => OnCeph = () => ({}),
+  edit = (text: string) => text,
+) {
+  const ceph = await (starting ??= startCeph());
+  const cluster = await TestCluster.open();
+  onTestFinished(() => cluster.destroy());
+  const name = `c${++clusters}`;
+  const manifest = edit(cephManifest(cluster, ceph, { name, more: [STALL], ...options(cluster) }));
+  await cluster.up(manifest);
+  const ask = (sql: string, member?: string) => askMember(cluster, sql, member);
+  await ask("create table notes as select 'first' note");
+  const problems = async () =>
+    (await cluster.group()).members.flatMap(({ problems: found = [] }) =>
+      found.map(({ code }) => code),
+    );
+  return { ceph, cluster, manifest, image: `databases/${name}.main`, ask, problems };
+}
+
+describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000 }, () => {
+  test('waits while Ceph is away or full, names that, and keeps its primary', async () => {
+    const { ceph, cluster, ask, problems } = await up();
+    const [{ pid }, { term }] = [await cluster.primary(), await cluster.group()];
+    const fullAt = async (ratio: string) => {
+      for (const kind of ['nearfull', 'backfillfull', 'full'])
+        await ceph.admin('ceph', 'osd', `set-${kind}-ratio`, ratio);
+    };
+    const faults = [
+      ['storage-silent', () => ceph.signal('SIGSTOP'), () => ceph.signal('SIGCONT')],
+      ['storage-full', () => fullAt('0.001'), () => fullAt('0.95')],
+    ] as const;
+    for (const [code, begin, end] of faults) {
+      await begin();
+      try {
+        const writing = setInterval(
+          () => void ask("update notes set note = 'waited'").catch(() => null),
+          3_000,
+        );
+        await expect
+          .poll(problems, WAIT)
+          .toContain(code)
+          .finally(() => clearInterval(writing));
+        // This is longer than a failover would wait.
+        await sleep(15_000);
+      } finally {
+        await end();
+      }
+      expect(await healthy(cluster)).toMatchObject({ term });
+      expect((await cluster.primary()).pid).toBe(pid);
+      expect(await ask('table notes')).toBe('waited');
+    }
+  });
+
+  test('names a wrong key without showing it, and one that PostgreSQL can read', async () => {
+    const { ceph, cluster, problems } = await up();
+    const right = await readFile(ceph.keyring, 'utf8');
+    const wrong = (await ceph.admin('ceph-authtool', '--gen-print-key')).trim();
+    await writeFile(ceph.keyring, right.replace(/key = \S+/, `key = ${wrong}`));
+    try {
+      await expect.poll(problems, WAIT).toContain('fence-unavailable');
+      const said = (await cluster.cli('doctor')).stdout + (await cluster.cli('status')).stdout;
+      expect(said).toContain('Ceph accepts no key of client.pgorbit');
+      expect(said + (await cluster.logs(1_000))).not.toContain(wrong);
+    } finally {
+      await writeFile(ceph.keyring, right);
+    }
+    await chmod(ceph.keyring, 0o644);
+    const { stdout } = await cluster.cli('doctor');
+    await chmod(ceph.keyring, 0o600);
+    expect(stdout).toContain('which has a key of Ceph');
+    expect(await healthy(cluster)).toMatchObject({ term: 1 });
+  });
+
+  test('replaces a primary whose client is frozen, which then writes nothing', async () => {
+    const { ceph, cluster, ask } = await up(() => ({ more: [STALL, 'checkpoint: spread'] }));
+    const { pid, address } = await clientOf(cluster, 'n1');
+    signal([pid], 'SIGSTOP');
+    const late = ask("update notes set note = 'late'", 'n1').then(
+      () => 'acknowledged',
+      () => 'failed',
+    );
+    await expect.poll(async () => (await cluster.group()).primary, WAIT).toMatch(/^n[23]$/);
+    signal([pid], 'SIGCONT');
+    expect(await late).toBe('failed');
+    await healthy(cluster);
+    expect(await blocklistOf(ceph)).toMatchObject({ [address]: 10 });
+    expect(await ask('table notes', 'n1')).toBe('first');
+    // Its snapshot is from before the successor's first checkpoint, and yet is replayed in full first.
+    expect((await cluster.cli('logs', 'n1')).stdout).toContain('automatic recovery in progress');
+  });
+
+  test('replaces the overlay of a replica whose snapshot is retired, on an image that somebody has grown', async () => {
+    const { ceph, cluster, image, ask } = await up(() => ({ replicas: 1 }));
+    const [snapshot] = await snapshotsOf(ceph, cluster.name);
+    await ceph.admin('rbd', 'resize', image, '--size', '3G');
+    await cluster.must('restart');
+    const register = `pgorbit.${cluster.name}.main`;
+    await ceph.admin('rados', '--pool', 'databases', 'rmomapkey', register, `snapshot ${snapshot}`);
+    await expect.poll(() => cluster.story(), WAIT).toContain('its snapshot has been removed');
+    await healthy(cluster);
+    expect(await ask('table notes', 'n2')).toBe('first');
+  });
+
+  test('promotes nobody while the old client is blocklisted only for an hour', async () => {
+    const { ceph, cluster, ask } = await up();
+    const { address } = await clientOf(cluster, 'n1');
+    await ceph.admin('ceph', 'osd', 'blocklist', 'add', address);
+    const status = async () => (await cluster.cli('status')).stdout;
+    await expect.poll(status, WAIT).toContain(`ceph osd blocklist rm ${address}`);
+    await expect(ask("update notes set note = 'unfenced'")).rejects.toThrow(/./);
+    await ceph.admin('ceph', 'osd', 'blocklist', 'rm', address);
+    await healthy(cluster);
+    expect(await blocklistOf(ceph)).toMatchObject({ [address]: 10 });
+    expect(await ask('table notes')).toBe('first');
+  });
+
+  test('promotes nobody on an image that was rolled back, unless the loss is accepted', async () => {
+    const { ceph, cluster, image, ask } = await up();
+    await ceph.admin('rbd', 'snap', 'create', `${image}@mine`);
+    await ask("update notes set note = 'later'");
+    await expect.poll(() => ask('table notes', 'n2'), WAIT).toBe('later');
+    await cluster.must('pause');
+    const { pid } = await clientOf(cluster, 'n1');
+    await cluster.killWithAgent('n1');
+    signal([pid], 'SIGTERM');
+    await ceph.admin('rbd', 'snap', 'rollback', `${image}@mine`);
+    await cluster.cli('resume');
+    const status = async () => (await cluster.cli('status')).stdout;
+    await expect.poll(status, WAIT).toContain('the image lacks acknowledged commits');
+    expect((await cluster.group()).primary).toBeNull();
+    await cluster.must('promote', 'n2', '--force', '--accept-loss');
+    await cluster.must('up');
+    await healthy(cluster);
+    for (const member of ['n1', 'n2', 'n3'])
+      await expect.poll(() => ask('table notes', member), WAIT).toBe('first');
+    await ceph.admin('rbd', 'snap', 'rm', `${image}@mine`);
+  });
+
+  test('is degraded by a tablespace outside the image, until that is dropped', async () => {
+    const { cluster, ask, problems } = await up();
+    const [outside, user] = [join(cluster.folder, 'outside'), (await postgresOsUser())!];
+    await mkdir(outside, { mode: 0o700 });
+    await chown(outside, user.uid, user.gid);
+    await cluster.must('scale', '--replicas', '0');
+    await ask(`create tablespace outside location '${outside}'`);
+    await expect.poll(problems, WAIT).toContain('tablespace-outside');
+    expect(await cluster.group()).toMatchObject({ state: 'degraded' });
+    await ask('drop tablespace outside');
+    await cluster.must('scale', '--replicas', '1');
+    await cluster.must('switchover');
+    expect(await ask('table notes')).toBe('first');
+  });
+
+  test('keeps the image when the member that has created it is reinitialized and removed', async () => {
+    const { ceph, cluster, ask } = await up();
+    await cluster.must('switchover', '--to', 'n2');
+    await healthy(cluster);
+    await cluster.must('reinit', 'n1');
+    await cluster.must('remove', 'n1');
+    await cluster.must('restart');
+    await cluster.must('down');
+    await cluster.must('up');
+    expect(await ask('table notes', 'n3')).toBe('first');
+    await expect.poll(() => snapshotsOf(ceph, cluster.name), WAIT).toHaveLength(1);
+  });
+
+  test('has backups, an undo, a branch, a standby, and a take-over with the same repository', async () => {
+    let repository = '';
+    const more = (one: TestCluster) => [
+      `archive: { to: ${(repository ||= join(one.folder, 'backups'))} }`,
+    ];
+    const { ceph, cluster, ask } = await up((one) => ({ more: more(one) }));
+    await cluster.must('backup');
+    await ask('drop table notes');
+    const listed = async () =>
+      /^(\d+-[\dA-F]+) .*DROP TABLE/m.exec((await cluster.cli('undo', 'ls')).stdout)?.[1];
+    await expect.poll(listed, WAIT).toBeDefined();
+    await cluster.must('undo', (await listed())!, '--yes');
+    await cluster.must('add', 'standby', '--name', 's1');
+    expect(await ask('table notes', 's1')).toBe('first');
+    await cluster.must('remove', 's1');
+    await cluster.must('branch', 'create', 'trial');
+    expect((await cluster.cli('sql', '--branch', 'trial', '-c', 'table notes')).stdout).toContain(
+      'first',
+    );
+    await cluster.must('branch', 'rm', 'trial');
+    const heir = await TestCluster.open();
+    onTestFinished(() => heir.destroy());
+    repository = join(heir.folder, 'backups');
+    await cluster.must('down');
+    await rename(join(cluster.folder, 'backups'), repository);
+    await loseAll(cluster);
+    const file = join(heir.folder, 'work', 'manifest.yaml');
+    const manifest = cephManifest(heir, ceph, { name: cluster.name, more: more(heir) });
+    await writeFile(file, manifest);
+    await heir.must('up', file, '--take-over');
+    await heir.up(manifest);
+    await askMember(heir, "update notes set note = 'heir'");
+    await heir.must('backup');
+    await heir.must('backup', 'verify');
+  });
+
+  const builds = needingBuilds('has a major upgrade, and its rollback', 15, 18);
+  test.skipIf(builds.skip)(builds.name, async () => {
+    const { cluster, ask } = await up(undefined, (text) =>
+      text.replace('version: 15', `version: 15, bin: ${OLD_BIN}`),
+    );
+    await cluster.must(...UPGRADE);
+    expect(await healthy(cluster)).toMatchObject({ major: 18 });
+    await cluster.must('switchover');
+    await cluster.must('upgrade', '--rollback', '--accept-loss');
+    expect(await healthy(cluster)).toMatchObject({ major: 15 });
+    await cluster.must('upgrade', '--discard', '--yes');
+    for (const member of ['n1', 'n2', 'n3']) expect(await ask('table notes', member)).toBe('first');
+  });
+});
