@@ -369,7 +369,7 @@ describe('the simulation finds a violation: without', () => {
     ],
     [
       'the blocklist, a former writer can still write',
-      { ...ceph, rules: { blocklist: false }, faults: ['leave-with-ceph'] },
+      { ...ceph, rules: { blocklist: false }, faults: ['isolate-primary'] },
       ['two-writers'],
     ],
     [
@@ -379,7 +379,7 @@ describe('the simulation finds a violation: without', () => {
     ],
     [
       'the check of the OSD map, an OSD serves both writers',
-      { ...ceph, rules: { newOsdMap: false }, faults: ['maps-lag', 'leave-with-ceph'] },
+      { ...ceph, rules: { newOsdMap: false }, faults: ['maps-lag', 'isolate-primary'] },
       ['two-writers'],
     ],
     [
@@ -387,7 +387,7 @@ describe('the simulation finds a violation: without', () => {
       {
         ...ceph,
         rules: { writerInConsensus: false },
-        faults: ['lose-register-entries', 'leave-with-ceph'],
+        faults: ['lose-register-entries', 'isolate-primary'],
       },
       ['two-writers'],
     ],
