@@ -19,6 +19,7 @@ import { TestCluster } from './support/cluster.ts';
 import { signal } from './support/host.ts';
 import { loseAll } from './support/lose-all.ts';
 import { OLD_BIN, UPGRADE } from './support/major-upgrade.ts';
+import { runProgram } from './support/program.ts';
 import { healthy, WAIT } from './tours/tour.ts';
 
 const whyNot = await whyNoCeph();
@@ -138,6 +139,9 @@ describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000
     await ceph.admin('ceph', 'osd', 'blocklist', 'add', address);
     const status = async () => (await cluster.cli('status')).stdout;
     await expect.poll(status, WAIT).toContain(`ceph osd blocklist rm ${address}`);
+    await sleep(10_000);
+    expect(await cluster.group(), 'no other candidate is tried').toMatchObject({ term: 2 });
+    expect(await ask('table notes', 'n3').catch(() => ask('table notes', 'n2'))).toBe('first');
     await expect(ask("update notes set note = 'unfenced'")).rejects.toThrow(/./);
     await ceph.admin('ceph', 'osd', 'blocklist', 'rm', address);
     await healthy(cluster);
@@ -211,7 +215,8 @@ describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000
     expect(await ask('table notes', 's1')).toBe('first');
     await cluster.must('remove', 's1');
     await cluster.must('branch', 'create', 'trial');
-    expect((await cluster.cli('sql', '--branch', 'trial', '-c', 'table notes')).stdout).toContain(
+    const { uri } = await cluster.must<{ uri: string }>('branch', 'uri', 'trial');
+    expect((await runProgram('psql', [uri, '-c', 'table notes'])).stdout).toContain(
       'first',
     );
     await cluster.must('branch', 'rm', 'trial');

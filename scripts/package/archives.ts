@@ -35,7 +35,7 @@ Maintainer: ${release.maintainer}
 Installed-Size: ${Number.parseInt(outputOf('du', ['-sk', '--apparent-size', root]))}
 Depends: ${libraries.join(', ')}
 Recommends: zstd
-Suggests: postgresql, btrfs-progs, xfsprogs, nbdkit, libnbd-bin
+Suggests: postgresql, btrfs-progs, xfsprogs, nbdkit, libnbd-bin, ceph-common, qemu-utils, qemu-block-extra
 Section: database
 Priority: optional
 Description: clusters of unpatched PostgreSQL

@@ -9,6 +9,13 @@ import { comparePositions, positionOf, type Context } from './context.ts';
 export const ATTACHING = 'attaching the image';
 export const REPLAYING = 'replaying';
 
+const FAULTS_OF_IMAGE: ReadonlySet<string> = new Set([
+  'wal-invalid',
+  'fence-failed',
+  'not-ours',
+  'volume-full',
+]);
+
 /** The only member that may attach the image for writing in the present term. */
 export const holderOf = (record: GroupRecord): string | undefined =>
   record.systemIdentifier === null
@@ -70,7 +77,7 @@ export function furthestPosition({ record, input }: Context): WalPosition | null
 
 /** Whether the candidate has found a fault that every other one would find in the same image. */
 export const isFaultOfImage = ({ spec }: Context, report: MemberReport | null): boolean =>
-  traitsOf(spec).movesImage && report?.error?.code === 'wal-invalid';
+  traitsOf(spec).movesImage && FAULTS_OF_IMAGE.has(report?.error?.code ?? '');
 
 /** The data that restores have replaced or prepared are in the image, and so now the new primary's. */
 export function passOnKeptData(context: Context, primary: string): void {

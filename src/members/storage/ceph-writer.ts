@@ -104,7 +104,7 @@ export class ImageWriter {
     ]);
     // The blocklist is compared with the address that the OSDs see.
     if (!watchers.includes(address))
-      throw new PgorbitError('fence-failed', `Ceph does not know the new client as ${address}`, {
+      throw new PgorbitError('volume-failed', `Ceph does not know the new client as ${address}`, {
         hint: 'it could not be fenced later. Addresses must not be translated between this host and Ceph',
       });
     signal.throwIfAborted();

@@ -128,7 +128,7 @@ export const CEPH_CLIENTS = {
     // The log is in memory.
     await administer(folder, { prefix: 'config set', var: 'log_to_file', val: ['false'] });
     if (identity !== null) return identity;
-    throw new PgorbitError('fence-failed', "Ceph's client has not logged its address", {
+    throw new PgorbitError('program-missing', "Ceph's client has not logged its address", {
       hint: 'pgorbit does not know this release of Ceph',
     });
   },
