@@ -216,16 +216,13 @@ describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000
     await cluster.must('remove', 's1');
     await cluster.must('branch', 'create', 'trial');
     const { uri } = await cluster.must<{ uri: string }>('branch', 'uri', 'trial');
-    expect((await runProgram('psql', [uri, '-c', 'table notes'])).stdout).toContain(
-      'first',
-    );
+    expect((await runProgram('psql', [uri, '-c', 'table notes'])).stdout).toContain('first');
     await cluster.must('branch', 'rm', 'trial');
     const heir = await TestCluster.open();
     onTestFinished(() => heir.destroy());
     repository = join(heir.folder, 'backups');
-    await cluster.must('down');
-    await rename(join(cluster.folder, 'backups'), repository);
     await loseAll(cluster);
+    await rename(join(cluster.folder, 'backups'), repository);
     const file = join(heir.folder, 'work', 'manifest.yaml');
     const manifest = cephManifest(heir, ceph, { name: cluster.name, more: more(heir) });
     await writeFile(file, manifest);

@@ -61,7 +61,7 @@ export function imageFor(caller: Caller, signal?: AbortSignal): RbdImage {
   };
   const change = async (effect: () => unknown): Promise<void> => {
     if (ceph.lateness === 0 || !random.chance(ceph.lateness)) return void (await read(effect));
-    clock.after(random.int(0, 2 * TIMEOUT_MS), effect);
+    clock.after(random.int(0, 2 * TIMEOUT_MS), () => world.troubled && effect());
     await waitWhile(() => true);
   };
   const write = async (effect: () => unknown): Promise<void> => {

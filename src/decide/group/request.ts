@@ -282,7 +282,7 @@ function promotionAcceptingLoss(
   const member = record.members[name];
   if (
     member?.role !== 'replica' ||
-    (!member.joined && !traitsOf(spec).movesImage) ||
+    (!member.joined && !(traitsOf(spec).movesImage && record.systemIdentifier !== null)) ||
     spec.members[name] === undefined ||
     context.report(name) === null
   ) {

@@ -34,6 +34,8 @@ export class ImageWriter {
   /** The client that waits to be recorded in the consensus. */
   request: WriterRequest | null = null;
   readonly #parts: WriterParts;
+  /** Stays true if fencing fails. */
+  #isFencing = false;
   #failed: { error: unknown; times: number; until: number } | null = null;
 
   constructor(parts: WriterParts) {
@@ -48,11 +50,14 @@ export class ImageWriter {
     if (this.#failed !== null && machine.clock.now() < this.#failed.until) throw this.#failed.error;
     const image = open(signal);
     if (goal.kind === 'create') await provideImage(image, place.clusterId, size);
+    const isRetry = this.#isFencing;
+    this.#isFencing = true;
     const [info, metadata, fence] = await allEnded([
       image.info(),
       image.metadata(),
-      fenceWriters(image, { clusterId: place.clusterId, term }, writers),
+      fenceWriters(image, { clusterId: place.clusterId, term }, writers, isRetry),
     ]);
+    this.#isFencing = false;
     if (info === null) throw notTheImage(image);
     await restoreSettings(image, metadata);
     if (info.size < size) await image.grow(size);

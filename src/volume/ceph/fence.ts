@@ -8,7 +8,7 @@
  */
 import { allEnded } from '../../system/all-ended.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import type { RbdImage } from './image.ts';
+import type { OsdMap, RbdImage } from './image.ts';
 import { ENTRY, Register, type Writer } from './register.ts';
 
 const YEAR_S = 365 * 24 * 3600;
@@ -38,15 +38,37 @@ export interface ClientIdentity {
 
 /**
  * Blocklists the addresses for ten years, and reads the entries back.
+ * @param isRetry whether an administrator may be removing an entry. Adding it again would cancel that.
  * @returns the epoch of an OSD map that has them
  * @throws `fence-failed` if an entry is missing, or ends sooner
  */
-export async function blocklistAll(image: RbdImage, addresses: readonly string[]): Promise<number> {
+export async function blocklistAll(
+  image: RbdImage,
+  addresses: readonly string[],
+  isRetry = false,
+): Promise<number> {
   if (addresses.length === 0) return 0;
+  if (isRetry) {
+    const { blocklist } = await image.osdMap();
+    requireLasting(
+      image,
+      addresses.filter((address) => blocklist.has(address)),
+      blocklist,
+    );
+  }
   await allEnded(addresses.map((address) => image.blocklist(address, FENCE_S)));
   const { epoch, blocklist } = await image.osdMap();
+  requireLasting(image, addresses, blocklist);
+  return epoch;
+}
+
+function requireLasting(
+  image: RbdImage,
+  addresses: readonly string[],
+  blocklist: OsdMap['blocklist'],
+): void {
   const short = addresses.find((address) => !((blocklist.get(address) ?? 0) >= LEAST_FENCE_S));
-  if (short === undefined) return epoch;
+  if (short === undefined) return;
   throw new PgorbitError(
     'fence-failed',
     `the client ${short} of ${image.name} is not fenced: Ceph's blocklist has no lasting entry for it, and can't extend an earlier one`,
@@ -76,11 +98,12 @@ export async function fenceWriters(
   image: RbdImage,
   claim: Claim,
   recorded: readonly string[],
+  isRetry = false,
 ): Promise<Fence> {
   const register = await Register.read(image);
   const generation = requireCurrent(image, register, claim);
   const addresses = [...new Set([...recorded, ...register.writers.map((one) => one.address)])];
-  return { ...claim, generation, addresses, epoch: await blocklistAll(image, addresses) };
+  return { ...claim, generation, addresses, epoch: await blocklistAll(image, addresses, isRetry) };
 }
 
 /** An OSD refuses a fenced client only once it has the map. It gets that before it serves this client. */
