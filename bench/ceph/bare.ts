@@ -36,7 +36,7 @@ export class BareServer {
 
   private constructor({ pool }: TestCeph, dir: string, port: number) {
     this.#port = port;
-    this.uri = `postgresql://postgres@127.0.0.1:${port}/postgres`;
+    this.uri = `postgresql://postgres:trusted@127.0.0.1:${port}/postgres`;
     const [IMAGE, BIN] = [`${pool.pool}/bare`, tool('')];
     this.#env = { PATH: process.env['PATH'], DIR: dir, CONF: pool.conf, IMAGE, BIN };
     this.remove = cleanUpWith(() =>
