@@ -64,7 +64,9 @@ async function withCluster<T>(
         ...options(cluster),
       }),
     );
-    return await work(cluster);
+    const result = await work(cluster);
+    await cluster.must('destroy', '--yes');
+    return result;
   } finally {
     await cluster.destroy();
   }

@@ -171,6 +171,70 @@ describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000
     await ceph.admin('rbd', 'snap', 'rm', `${image}@mine`);
   });
 
+  test('does not start on an image that was rolled back while it was down, even without replicas', async () => {
+    const { ceph, cluster, image, ask } = await up(() => ({ replicas: 0 }));
+    await ceph.admin('rbd', 'snap', 'create', `${image}@mine`);
+    await ask("update notes set note = 'later'");
+    await cluster.must('down');
+    await ceph.admin('rbd', 'snap', 'rollback', `${image}@mine`);
+    expect((await cluster.cli('up', '--timeout', '10s')).code).not.toBe(0);
+    await expect
+      .poll(async () => (await cluster.cli('status')).stdout, WAIT)
+      .toContain('somebody has rolled it back');
+    await cluster.must('promote', 'n1', '--force', '--accept-loss');
+    await cluster.must('restart');
+    expect(await ask('table notes')).toBe('first');
+  });
+
+  test('grows when its image is full', async () => {
+    const { cluster, ask } = await up(() => ({ size: '600MB', replicas: 1 }));
+    await ask('create table big (x text); alter table big alter x set storage plain');
+    const insert = "insert into big select repeat('x', 1000) from generate_series(1, 40000)";
+    let inserts = 0;
+    while (
+      await ask(insert).then(
+        () => true,
+        () => false,
+      )
+    )
+      inserts += 1;
+    await cluster.must('volume', 'grow', 'main', '--size', '2GB');
+    await healthy(cluster);
+    await ask(insert);
+    for (const member of ['n1', 'n2'])
+      await expect
+        .poll(() => ask('select count(*) / 40000 from big', member), WAIT)
+        .toBe(String(inserts + 1));
+  });
+
+  test('needs a key that may fence, and keeps its primary without one', async () => {
+    const { ceph, cluster, problems } = await up();
+    const caps = (mon: string) =>
+      ceph.admin(
+        'ceph',
+        'auth',
+        'caps',
+        'client.pgorbit',
+        'mon',
+        mon,
+        'osd',
+        'profile rbd pool=databases',
+      );
+    await caps('allow r');
+    try {
+      await cluster.killAgent('h2');
+      await cluster.cli('agent', '--background');
+      await expect.poll(problems, WAIT).toContain('fence-unavailable');
+      expect(await cluster.cli('switchover', '--to', 'n2')).toMatchObject({
+        code: 3,
+        stderr: expect.stringContaining('ceph auth caps'),
+      });
+    } finally {
+      await caps('profile rbd');
+    }
+    expect(await healthy(cluster)).toMatchObject({ term: 1 });
+  });
+
   test('is degraded by a tablespace outside the image, until that is dropped', async () => {
     const { cluster, ask, problems } = await up();
     const [outside, user] = [join(cluster.folder, 'outside'), (await postgresOsUser())!];

@@ -180,6 +180,15 @@ export function cephOf(agent: ModelAgent): Machine['ceph'] {
         if (client.snapshot === null) world.ceph!.beforeMount?.(client);
         world.ceph!.mount(await connected(folder));
       },
+      counterOf: (folder, address) => ({
+        read: async () => world.ceph!.counter,
+        async write(value) {
+          const client = clientAt(folder);
+          if (client === undefined || client.address !== address || !(await answers(agent, client)))
+            throw lost();
+          world.ceph!.counter = value;
+        },
+      }),
       purposeOf: (folder) => clientAt(folder)?.purpose ?? null,
       async notePurpose(folder, purpose) {
         await agent.pause();

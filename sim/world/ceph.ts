@@ -69,6 +69,8 @@ export class Ceph {
   readonly image: Image;
   size: number | null = null;
   isBlank = true;
+  /** The number in the image that shows a rollback. */
+  counter = 0;
   readonly metadata: Record<string, string> = {};
   readonly register = new Set<string>();
   readonly snapshots = new Map<string, Folder | undefined>();

@@ -48,7 +48,7 @@ export function cephVolumeStatus(
   }
   if (images.length === 0) return null;
   const [total, free] = [sum(images.map((one) => one.total)), sum(images.map((one) => one.free))];
-  const { sentence } = judgeSpace({ ...fullestOf(images), ballast: 0 });
+  const { sentence } = judgeImages(images);
   return {
     name,
     driver: 'rbd',
@@ -62,5 +62,10 @@ export function cephVolumeStatus(
   };
 }
 
-export const fullestOf = (images: readonly ImageStatus[]): ImageStatus =>
-  images.toSorted((a, b) => a.free / a.total - b.free / b.total)[0]!;
+/** Only a larger image helps, because replicas take no space in it. */
+export function judgeImages(images: readonly ImageStatus[]): ReturnType<typeof judgeSpace> {
+  const { name, total, free } = images.toSorted((a, b) => a.free / a.total - b.free / b.total)[0]!;
+  const { level } = judgeSpace({ total, free, ballast: 0 });
+  const sentence = `the image ${name} is ${Math.floor(100 * (1 - free / total))} % full: enlarge it with \`pgorbit volume grow\``;
+  return { level, sentence: level === 'ok' ? null : sentence };
+}

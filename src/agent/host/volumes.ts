@@ -7,7 +7,7 @@ import { basename, join } from 'node:path';
 import type { ImageStatus } from '../../model/ceph.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { openImage } from '../../volume/ceph/image.ts';
-import { cephVolumeStatus, fullestOf } from './ceph-volumes.ts';
+import { cephVolumeStatus, judgeImages } from './ceph-volumes.ts';
 import { mkdir } from '../../system/paths/fs.ts';
 import type { VolumeStatus } from '../../model/api.ts';
 import type { ClusterView } from '../documents.ts';
@@ -362,7 +362,7 @@ export class HostVolumes {
         if (which === 'stored' && this.#specOf(name).host !== this.#options.host) continue;
         if (this.#specOf(name).traits.movesImage) {
           const { images } = this.measured(name) ?? {};
-          if (images) this.#tellLevel(name, judgeSpace({ ...fullestOf(images), ballast: 0 }));
+          if (images) this.#tellLevel(name, judgeImages(images));
           continue;
         }
         const elsewhere = this.#storedElsewhere(name);

@@ -17,6 +17,7 @@ import { imageName } from '../../model/ceph.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { until } from '../../system/wait.ts';
+import { forgetCounters } from '../../volume/ceph/counter.ts';
 import { openImage, type RbdImage } from '../../volume/ceph/image.ts';
 import { requireTakeable, takeImageOver } from '../../volume/ceph/ownership.ts';
 import { identifyServer } from '../../wal/receive.ts';
@@ -35,7 +36,7 @@ export interface TakeOver {
   repositories(cluster: Cluster, deadline: Deadline): Promise<void>;
 }
 
-/** @param force whether to fence a primary that is still alive @throws `usage` */
+/** @param force whether to fence a primary that is still alive, and to accept an image that was rolled back @throws `usage` */
 export function takeOverOf(control: Control, spec: ClusterSpec, force: boolean): TakeOver {
   const images = Object.values(spec.groups).map((group) => {
     const { ceph } = volumeNamed(spec, group.volume) ?? {};
@@ -58,6 +59,7 @@ export function takeOverOf(control: Control, spec: ClusterSpec, force: boolean):
       for (const image of images) {
         control.progress.step(`take over ${image.name}, and fence its clients`);
         await takeImageOver(image, clusterId);
+        if (force) await forgetCounters(image);
       }
     },
     async repositories(cluster, deadline) {

@@ -8,8 +8,9 @@ import { setEntry } from '../../manifest/edit.ts';
 import { formatSize } from '../../manifest/units.ts';
 import { imageName, type CephPool } from '../../model/ceph.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
-import { PgorbitError, toReport } from '../../system/errors.ts';
+import { PgorbitError } from '../../system/errors.ts';
 import { postgresOsUser } from '../../system/os-user.ts';
+import { requireFencing } from '../../volume/ceph/fence.ts';
 import { listImages, openImage } from '../../volume/ceph/image.ts';
 import { requireMeansForCeph, requireSecretKey } from '../../volume/ceph/needs.ts';
 import { destroyImage } from '../../volume/ceph/ownership.ts';
@@ -95,7 +96,7 @@ export async function checkCeph(specs: readonly ClusterSpec[]): Promise<Omit<Fin
     await listImages(pool);
     const { isFull, minSize } = await openImage(pool, '').osdMap();
     if (isFull) throw poolIsFull(pool.pool);
-    await requireFencing(pool);
+    await requireFencing(openImage(pool, ''));
     if (minSize < 2)
       warning ??= {
         state: 'warn',
@@ -107,16 +108,4 @@ export async function checkCeph(specs: readonly ClusterSpec[]): Promise<Omit<Fin
   const found =
     names === '' ? 'no cluster here uses it' : `the key may use ${names}, and may fence`;
   return warning ?? { state: 'ok', found };
-}
-
-/** No client has this address: RFC 5737 reserves it for documentation. */
-const NOBODY = '192.0.2.1:0/1';
-
-async function requireFencing(pool: CephPool): Promise<void> {
-  await openImage(pool, '')
-    .blocklist(NOBODY, 1)
-    .catch((error: unknown) => {
-      const { message, hint } = toReport(error);
-      throw new PgorbitError('fence-failed', `a failover could not fence: ${message}`, { hint });
-    });
 }

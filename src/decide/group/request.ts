@@ -306,7 +306,10 @@ const deletedImageOf = (context: Context): MemberProblem | undefined =>
 
 /** On a network volume, the primary would be stopped, and then nobody could take over from it. */
 function refuseWithoutStorage(context: Context, wanted: string | null): void {
-  const deleted = deletedImageOf(context) ?? outsideTablespaceOf(context);
+  const deleted =
+    deletedImageOf(context) ??
+    outsideTablespaceOf(context) ??
+    problemOf(context, context.record.primary ?? '', 'storage-full');
   if (deleted !== undefined)
     throw new PgorbitError('unsafe', `${context.record.primary}: ${deleted.message}`, {
       hint: deleted.hint,

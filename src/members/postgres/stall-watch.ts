@@ -13,6 +13,9 @@ import type { Observation } from './observe.ts';
 import { compareProblems, type Finding } from './problems.ts';
 import { StallJudge } from './standstill.ts';
 
+const ON_CEPH =
+  'its disk is on Ceph, so look at `ceph health detail`; commits continue by themselves';
+
 /** The interval between two looks: normally, and during a standstill. */
 const EVERY_MS = 500;
 const SUSPECTING_MS = 200;
@@ -178,7 +181,13 @@ export class StallWatch {
     const found: Finding[] =
       stall === null
         ? []
-        : [{ ...STALL_PROBLEMS[stallKindOf(stall)], ...(lasts && { stops: 'writes' }) }];
+        : [
+            {
+              ...STALL_PROBLEMS[stallKindOf(stall)],
+              ...(stall.cause === 'disk' && member.storage.image && { hint: ON_CEPH }),
+              ...(lasts && { stops: 'writes' }),
+            },
+          ];
     const { problems, events } = compareProblems(this.#problems, found, new Date().toISOString());
     this.#problems = problems;
     member.environment.progressed();

@@ -1,6 +1,7 @@
-/** The primary's periodic work on the image: it removes the snapshots that no replica holds. */
+/** The primary's periodic work on the image: it raises its counter, and removes the snapshots that no replica holds. */
 import type { ClientPurpose } from '../../contract/member-files.ts';
 import type { Clock } from '../../system/clock.ts';
+import { raiseCounter, type CounterFile } from '../../volume/ceph/counter.ts';
 import { forgetFenced } from '../../volume/ceph/fence.ts';
 import type { RbdImage } from '../../volume/ceph/image.ts';
 import { ENTRY, type Register } from '../../volume/ceph/register.ts';
@@ -10,12 +11,14 @@ import { removeRetired, retireSnapshot } from '../../volume/ceph/snapshots.ts';
 const UNCLAIMED_MS = 60_000;
 /** Snapshots are listed this often even if none was retired, for what an interruption has left. */
 const SWEEP_MS = 600_000;
+const RAISE_MS = 30_000;
 
 export class ImageUpkeep {
   readonly #clock: Clock;
   /** When each snapshot may be retired if nobody holds it. */
   #due = new Map<string, number>();
   #sweepAt = 0;
+  #raiseAt = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -30,6 +33,7 @@ export class ImageUpkeep {
     register: Register,
     { address, term, fenced }: ClientPurpose,
     held: readonly string[],
+    counter: CounterFile,
   ): Promise<void> {
     const { writers, snapshots, readers } = register;
     const generation = register.owner?.generation ?? 0;
@@ -39,6 +43,10 @@ export class ImageUpkeep {
       await image.addEntry(ENTRY.writer({ generation, term, address }));
     await forgetFenced(image, writers, fenced);
     const now = this.#clock.now();
+    if (now >= this.#raiseAt) {
+      this.#raiseAt = now + RAISE_MS;
+      await raiseCounter(image, counter);
+    }
     const before = this.#due;
     const dueOf = (name: string): number =>
       held.includes(name) ? now : (before.get(name) ?? now + UNCLAIMED_MS);

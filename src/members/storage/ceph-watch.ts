@@ -10,6 +10,7 @@ import type { DiskSpace } from '../../model/disk.ts';
 import type { MemberProblem } from '../../model/report.ts';
 import { stallTimeoutOf } from '../../model/stall.ts';
 import { hasCode, PgorbitError, toReport, type ErrorReport } from '../../system/errors.ts';
+import { requireFencing } from '../../volume/ceph/fence.ts';
 import type { RbdImage } from '../../volume/ceph/image.ts';
 import { poolIsFull } from '../../volume/ceph/programs.ts';
 import { Register } from '../../volume/ceph/register.ts';
@@ -26,7 +27,10 @@ const BAD_ANSWERS = 2;
 /** After an outage, a replica is no candidate until the primary must have found Ceph again, too. */
 const HOLD_DOWN_MS = 10_000;
 const SLOW_MS = 3_000;
+/** Each try makes a new OSD map. */
+const TRY_FENCE_MS = 3_600_000;
 const MB = 2 ** 20;
+const FULL_BYTES = 64 * MB;
 
 /** An overlay leaves this much of its disk to the agent and to other members. */
 export const overlayReserve = ({ totalBytes }: DiskSpace): number =>
@@ -113,6 +117,8 @@ export class CephWatch {
   #cancel: () => void;
   #probeAt = 0;
   #failure: { error: ErrorReport; times: number; at: number } | null = null;
+  #tryFenceAt = 0;
+  #mayNotFence: ErrorReport | null = null;
   #fullPool: string | null = null;
   #backlog: { mark: number | null; since: number } = { mark: null, since: 0 };
   #hasTablespaceOutside = false;
@@ -152,7 +158,7 @@ export class CephWatch {
     const { error = null, times = 0 } = this.#failure ?? {};
     const found = judgeCeph({
       isWriter,
-      failure: times >= BAD_ANSWERS ? error : null,
+      failure: times >= BAD_ANSWERS ? error : this.#mayNotFence,
       isClientStopped: isWaiting && ceph.clients.isStopped(folder),
       isWaiting,
       fullPool: this.#fullPool,
@@ -198,6 +204,8 @@ export class CephWatch {
       const wasOutage = error?.code === 'host-unreachable' && times >= BAD_ANSWERS;
       if (isWriter || !wasOutage || clock.now() - at >= HOLD_DOWN_MS) this.#failure = null;
       this.#probeAt = clock.now() + PROBE.everyMs;
+      if (clock.now() >= this.#tryFenceAt)
+        this.#begin('trying to fence', () => this.#tryFence(image));
       if (
         isWriter &&
         purpose.isSettled &&
@@ -205,7 +213,13 @@ export class CephWatch {
         this.#user.isCurrent()
       )
         this.#begin('the upkeep of the image', () =>
-          this.#upkeep.run(image, register, purpose, orders().ceph!.snapshots),
+          this.#upkeep.run(
+            image,
+            register,
+            purpose,
+            orders().ceph!.snapshots,
+            environment.machine.ceph.clients.counterOf(this.#of.folder, purpose.address),
+          ),
         );
     } catch (error) {
       if (this.#stopped.signal.aborted) return;
@@ -215,6 +229,16 @@ export class CephWatch {
       this.#probeAt = clock.now() + (isUrgent ? PROBE.retryMs : PROBE.everyMs);
     }
     this.#begin('looking at the files', () => this.#lookAtFiles(isWriter));
+  }
+
+  async #tryFence(image: RbdImage): Promise<void> {
+    try {
+      await requireFencing(image);
+      this.#mayNotFence = null;
+      this.#tryFenceAt = this.#of.environment.machine.clock.now() + TRY_FENCE_MS;
+    } catch (error) {
+      if (hasCode(error, 'permission')) this.#mayNotFence = toReport(error);
+    }
   }
 
   async #lookAtFiles(isWriter: boolean): Promise<void> {
@@ -236,7 +260,13 @@ export class CephWatch {
     }
     const space = await machine.diskSpace(place.dir);
     // Without the mount, that is the space of /run.
-    if (await machine.attachments.works(folder, false)) this.space = space;
+    if (!(await machine.attachments.works(folder, false))) return;
+    this.space = space;
+    // A replica without space does not catch up, which the restart that would enlarge it waits for.
+    const isTooSmall =
+      (machine.ceph.clients.purposeOf(folder)?.size ?? Infinity) < this.#of.orders().ceph!.size;
+    if (snapshot !== undefined && isTooSmall && space.freeBytes < FULL_BYTES)
+      this.#spoil(snapshot, 'its file system is full, and the image has grown');
   }
 
   #spoil(snapshot: string, why: string): void {

@@ -15,6 +15,7 @@ import { allEnded } from '../../system/all-ended.ts';
 import { hasCode, PgorbitError, toReport, type ErrorReport } from '../../system/errors.ts';
 import type { Lsn } from '../../system/lsn.ts';
 import type { ClientTarget } from '../../volume/ceph/client.ts';
+import { isRolledBack, raiseCounter, type CounterFile } from '../../volume/ceph/counter.ts';
 import type { Claim } from '../../volume/ceph/fence.ts';
 import type { RbdImage } from '../../volume/ceph/image.ts';
 import { overlayFile } from '../../volume/ceph/overlays.ts';
@@ -74,6 +75,10 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
   get #holdsImage(): boolean {
     const purpose = this.#purpose;
     return purpose !== null && purpose.snapshot === undefined;
+  }
+
+  get #counter(): CounterFile {
+    return this.#machine.ceph.clients.counterOf(this.#folder, this.#purpose?.address);
   }
 
   get #absence(): Absence {
@@ -242,6 +247,12 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
 
   override async close(): Promise<void> {
     const { attachments } = this.#machine;
+    if (this.term !== null && attachments.stateOf(this.#folder).is === 'working') {
+      await attachments.setPatience(this.#folder, stallTimeoutOf(this.orders().spec));
+      const image = this.#open(AbortSignal.timeout(stallTimeoutOf(this.orders().spec)));
+      // Without Ceph, the cluster has to stop all the same.
+      await raiseCounter(image, this.#counter).catch(() => undefined);
+    }
     if (attachments.stateOf(this.#folder).is !== 'none') await this.#detach(true);
     await attachments.forget(this.#folder);
   }
@@ -290,6 +301,10 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
       if (!signal.aborted) this.#noteLost(error);
       throw error;
     }
+  }
+
+  isRolledBack(accepts: boolean, signal: AbortSignal): Promise<boolean> {
+    return isRolledBack(this.#open(signal), this.#counter, accepts);
   }
 
   async settle(): Promise<void> {

@@ -61,6 +61,8 @@ export interface GroupImage {
    * @throws `fenced`, `fence-failed`, `not-ours`, `host-unreachable`, and others
    */
   take(stopServer: () => Promise<void>, signal: AbortSignal): Promise<void>;
+  /** @param accepts whether the attached image is to count as it is from now on */
+  isRolledBack(accepts: boolean, signal: AbortSignal): Promise<boolean>;
   /** Declares that the folder in the image is the member's own. */
   settle(): Promise<void>;
   /** @throws `volume-full` if this machine has no room for an overlay */

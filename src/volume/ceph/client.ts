@@ -14,6 +14,7 @@ import { CLIENT_PURPOSE, type ClientPurpose } from '../../contract/member-files.
 import { decodeIfSound } from '../../contract/format.ts';
 import type { CephPool } from '../../model/ceph.ts';
 import { activityOf } from '../../system/activity.ts';
+import { readText, writeDurably } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { replaceFile } from '../../system/files.ts';
 import type { OsUser } from '../../system/os-user.ts';
@@ -23,6 +24,7 @@ import { run } from '../command.ts';
 import { mustRun } from '../loop.ts';
 import { mountAttachment, noted, startClient } from '../network/attachment.ts';
 import { withoutNewFeatures } from '../network/xfs-features.ts';
+import type { CounterFile } from './counter.ts';
 import type { ClientIdentity } from './fence.ts';
 import { requireMeansForCeph } from './needs.ts';
 
@@ -153,6 +155,24 @@ export const CEPH_CLIENTS = {
       new PgorbitError('host-unreachable', `could not mount the image: ${why}`);
     await mountAttachment({ folder, user, isUsed, failure });
     await mustRun('could not grow the file system', 'xfs_growfs', ['-d', join(folder, 'mount')]);
+    await mkdir(join(folder, 'mount', 'counter'), { recursive: true, mode: 0o755 });
+  },
+
+  /** @param address that of the writer. The folder may have another client by the time of a write. */
+  counterOf(folder: string, address: string | undefined): CounterFile {
+    const file = join(folder, 'mount', 'counter', 'value');
+    const requireSame = (): void => {
+      if (CEPH_CLIENTS.purposeOf(folder)?.address !== address)
+        throw new PgorbitError('host-unreachable', 'the image has been detached');
+    };
+    return {
+      read: async () => Number((await readText(file)) ?? 0),
+      async write(value) {
+        requireSame();
+        await writeDurably(file, `${value}\n`);
+        requireSame();
+      },
+    };
   },
 
   purposeOf(folder: string): ClientPurpose | null {

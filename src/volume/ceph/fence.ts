@@ -149,3 +149,9 @@ export async function forgetFenced(
   for (const writer of writers)
     if (fenced.includes(writer.address)) await image.removeEntry(ENTRY.writer(writer));
 }
+
+/** No client has this address: RFC 5737 reserves it for documentation. */
+const NOBODY = '192.0.2.1:0/1';
+
+/** Adds an entry of one second to the blocklist. @throws `permission` if the key may not */
+export const requireFencing = (image: RbdImage): Promise<void> => image.blocklist(NOBODY, 1);

@@ -4,6 +4,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { postgresOsUser } from '../../system/os-user.ts';
 import type { VolumeKind } from '../kind.ts';
 import { NETWORK } from '../network/kind.ts';
+import { requireFencing } from './fence.ts';
 import { openImage } from './image.ts';
 import { requireMeansForCeph, requireSecretKey } from './needs.ts';
 import { refuseForeignImage, requireTakeable } from './ownership.ts';
@@ -16,6 +17,7 @@ export const CEPH: VolumeKind = {
     await requireMeansForCeph(ceph!, postgres);
     await requireSecretKey(ceph!, postgres);
     const image = openImage(ceph!, imageName(cluster, group));
+    await requireFencing(image);
     if (data === 'taken-over') return void (await requireTakeable(image));
     // The image of a datanode stays when that is removed.
     await refuseForeignImage(image, data === 'new-group' ? '' : clusterId);

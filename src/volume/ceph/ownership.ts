@@ -1,6 +1,7 @@
 /** Creates an image, passes it to another cluster, and removes it. */
 import { allEnded } from '../../system/all-ended.ts';
 import { PgorbitError } from '../../system/errors.ts';
+import { forgetCounters } from './counter.ts';
 import { blocklistAll } from './fence.ts';
 import type { RbdImage } from './image.ts';
 import { ENTRY, Register } from './register.ts';
@@ -66,7 +67,10 @@ export async function provideImage(
     await image.removeEntry(ENTRY.owner({ generation, clusterId }));
     throw exists(image);
   }
-  if (found === null) await image.create(size);
+  if (found === null) {
+    await forgetCounters(image);
+    await image.create(size);
+  }
   const id = (found ?? (await image.info()))?.id ?? '';
   if (register.has(ENTRY.image(id))) return;
   if (!(await image.isBlank(id))) throw exists(image);

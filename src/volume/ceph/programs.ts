@@ -66,14 +66,14 @@ const KEY_REFUSED =
 /** Pure. Ceph quotes a key that it can't parse, so nothing that it says about keys is repeated. */
 export function explainCeph(pool: CephPool, command: string, stderr: string): PgorbitError {
   const client = `client.${pool.user}`;
-  const capabilities = `\`ceph auth get-or-create ${client} mon 'profile rbd' osd 'profile rbd pool=${pool.pool}'\``;
+  const capabilities = `${client} mon 'profile rbd' osd 'profile rbd pool=${pool.pool}'`;
   if (KEY_REFUSED.test(stderr))
     return new PgorbitError('permission', `Ceph accepts no key of ${client} from this host`, {
-      hint: `write the output of ${capabilities} to ${pool.keyring ?? `the keyring that ${pool.conf} names, by default /etc/ceph/ceph.${client}.keyring`}, and let only root read it`,
+      hint: `write the output of \`ceph auth get-or-create ${capabilities}\` to ${pool.keyring ?? `the keyring that ${pool.conf} names, by default /etc/ceph/ceph.${client}.keyring`}, and let only root read it`,
     });
   if (/Operation not permitted|Permission denied|EACCES|EPERM/.test(stderr))
     return new PgorbitError('permission', `Ceph does not allow ${client} to run \`${command}\``, {
-      hint: `it needs the capabilities that ${capabilities} gives`,
+      hint: `as Ceph's administrator, run \`ceph auth caps ${capabilities}\``,
     });
   if (/error opening pool/.test(stderr))
     return new PgorbitError('volume-failed', `Ceph has no pool ${pool.pool}`, {

@@ -9,6 +9,7 @@
  *     image ID                         pgorbit has created the image with this ID
  *     formatted ID                     it has a file system, and is never formatted again
  *     writer GENERATION TERM ADDRESS   this client may have written
+ *     counter N                        the image has had this number (counter.ts)
  *     snapshot NAME                    the snapshot is being taken, or is in use
  *     sound NAME                       the writer has taken part in it
  *     reader NAME ADDRESS              this client may read the snapshot
@@ -38,6 +39,7 @@ export const ENTRY = {
   formatted: (id: string): string => `formatted ${id}`,
   writer: ({ generation, term, address }: Writer): string =>
     `writer ${generation} ${term} ${address}`,
+  counter: (value: number): string => `counter ${value}`,
   snapshot: (name: string): string => `snapshot ${name}`,
   sound: (name: string): string => `sound ${name}`,
   reader: ({ snapshot, address }: Reader): string => `reader ${snapshot} ${address}`,
@@ -74,6 +76,10 @@ export class Register {
       term: Number(term),
       address,
     }));
+  }
+
+  get counters(): number[] {
+    return this.#fieldsOf('counter').map(([value]) => Number(value));
   }
 
   get snapshots(): string[] {

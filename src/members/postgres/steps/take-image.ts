@@ -28,6 +28,7 @@ export async function takeImage(
   member.nowDoing(ATTACHING);
   await member.folder.prepareHome();
   await image.take(async () => void (await stopServer(member, 'immediate')), signal);
+  await refuseRollback(member, image, signal);
   const marker = await environment.machine.readMarker(place.dir);
   const top = dirname(place.dir);
   const found =
@@ -54,6 +55,28 @@ export async function takeImage(
     Object.assign(member.memory.recovery ?? {}, { attachedMs, since: started + attachedMs });
   }
   await image.settle();
+}
+
+async function refuseRollback(
+  member: Member,
+  image: GroupImage,
+  signal: AbortSignal,
+): Promise<void> {
+  const { goal } = member.orders;
+  const accepts = goal.kind === 'restore' || (goal.kind === 'promote' && goal.acceptLoss === true);
+  if (!(await image.isRolledBack(accepts, signal)) || goal.kind === 'restore') return;
+  const remedy =
+    goal.kind === 'create' ? 'pgorbit up --take-over --force' : acceptingLoss(member.place.member);
+  if (!accepts)
+    throw new PgorbitError(
+      'wal-invalid',
+      `the image lacks acknowledged commits, because somebody has rolled it back; restore it, or continue without them: ${remedy}`,
+    );
+  member.tell({
+    level: 'error',
+    kind: 'loss-accepted',
+    message: 'the image has been rolled back, and is used because of --accept-loss',
+  });
 }
 
 /** Changes nothing, so that a person can examine an image that is refused. */
