@@ -298,7 +298,7 @@ describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000
   });
 
   const builds = needingBuilds('has a major upgrade, and its rollback', 15, 18);
-  test.skipIf(builds.skip)(builds.name, async () => {
+  test.skipIf(builds.skip)(`${builds.name}`, async () => {
     const { cluster, ask } = await up(undefined, (text) =>
       text.replace('version: 15', `version: 15, bin: ${OLD_BIN}`),
     );

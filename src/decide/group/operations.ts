@@ -239,7 +239,9 @@ function endOf({ record, spec }: Context, to: string, from: MemberReport): WalPo
 }
 
 function promote(context: Context, operation: Of<'promote'>): boolean {
-  if (context.record.primary === operation.to) {
+  // On Ceph, only a promotion makes the primary accept an image that has lost commits.
+  const isAgain = operation.acceptLoss && traitsOf(context.spec).movesImage;
+  if (context.record.primary === operation.to && !isAgain) {
     finish(context, true, `${operation.to} is the primary`);
     return true;
   }

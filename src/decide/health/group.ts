@@ -8,7 +8,7 @@ import type {
 } from '../../model/api.ts';
 import { degradedIf, reason, type Reason } from '../../model/health.ts';
 import type { GroupRecord } from '../../model/record.ts';
-import type { MemberReport } from '../../model/report.ts';
+import type { MemberProblem, MemberReport } from '../../model/report.ts';
 import type { SiteStatus } from '../../model/site.ts';
 import type { GroupSpec } from '../../model/spec.ts';
 import { STALL_PROBLEMS, stallKindOf } from '../../model/stall.ts';
@@ -60,9 +60,11 @@ function judgePrimary(look: Look, record: GroupRecord, name: string): Reason[] {
   const primary = members.find((member) => member.name === name);
   if (primary?.stoppedSince !== undefined) return [reason('primary-stopped', name)];
   const stall = stallOf(record, reportOf, Object.keys(record.members));
+  const problemOf = (wanted: string): MemberProblem | undefined =>
+    primary?.problems.find(({ code }) => code === wanted);
   const problem =
-    primary?.problems.find(({ code }) => code === 'storage-silent') ??
-    (stall && STALL_PROBLEMS[stallKindOf(stall)]);
+    problemOf('storage-silent') ??
+    (stall && (problemOf('storage-full') ?? STALL_PROBLEMS[stallKindOf(stall)]));
   if (problem !== null)
     return [reason('primary-stalled', name, { problem: problem.code, detail: problem.message })];
   if (primary?.state === 'unknown' && members.some(({ state }) => state === 'streaming'))

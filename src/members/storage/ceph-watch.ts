@@ -30,7 +30,6 @@ const SLOW_MS = 3_000;
 /** Each try makes a new OSD map. */
 const TRY_FENCE_MS = 3_600_000;
 const MB = 2 ** 20;
-const FULL_BYTES = 64 * MB;
 
 /** An overlay leaves this much of its disk to the agent and to other members. */
 export const overlayReserve = ({ totalBytes }: DiskSpace): number =>
@@ -260,13 +259,7 @@ export class CephWatch {
     }
     const space = await machine.diskSpace(place.dir);
     // Without the mount, that is the space of /run.
-    if (!(await machine.attachments.works(folder, false))) return;
-    this.space = space;
-    // A replica without space does not catch up, which the restart that would enlarge it waits for.
-    const isTooSmall =
-      (machine.ceph.clients.purposeOf(folder)?.size ?? Infinity) < this.#of.orders().ceph!.size;
-    if (snapshot !== undefined && isTooSmall && space.freeBytes < FULL_BYTES)
-      this.#spoil(snapshot, 'its file system is full, and the image has grown');
+    if (await machine.attachments.works(folder, false)) this.space = space;
   }
 
   #spoil(snapshot: string, why: string): void {

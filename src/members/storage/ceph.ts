@@ -37,6 +37,9 @@ import type { Absence, GroupImage, MemberStorage, User } from './storage.ts';
 /** The goals under which a member that has an overlay runs on it. */
 const READING: ReadonlySet<string> = new Set(['follow', 'drain', 'promise']);
 
+/** With less free space, no further segment of WAL fits. */
+const FULL_BYTES = 20 * 2 ** 20;
+
 export class CephStorage extends Folders implements MemberStorage, GroupImage {
   readonly image: GroupImage = this;
   readonly #folder = attachmentOf(this.place.dir);
@@ -122,11 +125,15 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
       if (purpose === null || !(await attachments.works(this.#folder, false)))
         return this.#giveUp(user, 'its file system has failed');
       const isReplaced = goal.kind === 'follow' || goal.kind === 'remove';
-      const mayStart = !user.runs() && (goal.kind === 'follow' || goal.kind === 'primary');
+      const isActive = goal.kind === 'follow' || goal.kind === 'primary';
+      // The orderly restart that enlarges it waits for healthy members, which a full one never is.
+      const isFull = (this.#watch.space?.freeBytes ?? Infinity) < FULL_BYTES;
       if (this.#holdsImage && isReplaced && user.isCurrent() && purpose.term <= term)
         await this.#detach(false);
-      else if (mayStart && this.isTooSmall && user.isCurrent()) await this.#detach(true);
-      else return purpose.isSettled ? null : this.#absence;
+      else if (isActive && (isFull || !user.runs()) && this.isTooSmall && user.isCurrent()) {
+        if (user.runs()) user.expectExit();
+        await this.#detach(true);
+      } else return purpose.isSettled ? null : this.#absence;
     }
     if (goal.kind === 'remove') return null;
     if (goal.kind === 'stop' || !user.isCurrent()) return { error: null };

@@ -86,11 +86,11 @@ export function openImage(pool: CephPool, image: string, signal?: AbortSignal): 
   const osdMap = async (options?: CallOptions): Promise<OsdMap> =>
     osdMapOf(await call('ceph', ['osd', 'dump', '--format=json'], options), pool.pool, Date.now());
   /** A write to a full pool waits. */
-  const explainWait = async (error: unknown): Promise<never> => {
-    const map = hasCode(error, 'host-unreachable')
+  const explainWait = async (failure: unknown): Promise<never> => {
+    const map = hasCode(failure, 'host-unreachable')
       ? await osdMap({ timeoutMs: ASK_MS }).catch(() => null)
       : null;
-    throw map?.isFull ? poolIsFull(pool.pool) : error;
+    throw map?.isFull ? poolIsFull(pool.pool) : failure;
   };
   return {
     name,
