@@ -34,6 +34,12 @@ const counterOf = async (member: string) => (await readPlace(dirOf(member)))!.co
 const copy = (from: string, to: string) =>
   mustRun('sh', ['-c', 'until rm -rf "$1" && cp -a "$0" "$1"; do :; done', from, to]);
 
+/** Starts the agent of a group that can't become healthy. */
+async function upInVain(): Promise<void> {
+  const { stderr } = await cluster.cli('up', '--timeout', '5s');
+  expect(stderr, 'it has got past the start of the agent').toContain('] apply');
+}
+
 async function startWriter(): Promise<void> {
   const targets = await targetsIn(cluster);
   writer = await Writer.start({ targets: () => targets, pauseMs: 50 });
@@ -118,7 +124,7 @@ describe.skipIf(whyNot !== null)(`on a shared volume${NOTE}`, () => {
     await copy(wal, right);
     await copy(saved, wal);
     const { count } = writer.acknowledgements;
-    await cluster.cli('up', '--timeout', '5s');
+    await upInVain();
     await expect.poll(() => cluster.story()).toContain('its disk has gone back in time');
     expect(await cluster.group()).toMatchObject({ state: 'down' });
     expect(writer.acknowledgements.count).toBe(count);
@@ -140,7 +146,7 @@ describe.skipIf(whyNot !== null)(`on a shared volume${NOTE}`, () => {
     process.kill(pid!, 'SIGQUIT');
     await expect.poll(() => readdir('/proc')).not.toContain(String(pid));
     await rename(segment, right);
-    await cluster.cli('up', '--timeout', '5s');
+    await upInVain();
     await expect.poll(() => cluster.story()).toContain('lacks a segment');
     expect(await cluster.group()).toMatchObject({ state: 'down' });
     await rename(right, segment);
@@ -249,7 +255,7 @@ describe.skipIf(whyNot !== null)(`in a quorum group${NOTE}`, () => {
     const before = await Promise.all(NAMES.map(walOf));
     await cluster.must('down');
     await mustRun('umount', [root]);
-    await cluster.cli('up', '--timeout', '5s');
+    await upInVain();
     await expect.poll(async () => (await cluster.cli('status')).stdout).toContain('is not mounted');
     expect(await readdir(root)).toEqual([]);
     await mustRun('mount', ['--bind', `${root}-disk`, root]);

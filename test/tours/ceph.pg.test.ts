@@ -135,8 +135,10 @@ step(
   'the old machines can neither attach nor `destroy` the image, but the new ones can',
   async () => {
     const { pid } = await heir.primary();
-    const returned = await cluster.cli('up', '--timeout', '10s');
-    expect(returned.stderr).toContain('has taken the image databases/test.main over');
+    expect((await cluster.cli('up', '--timeout', '5s')).code).not.toBe(0);
+    await expect
+      .poll(() => cluster.story(), WAIT)
+      .toContain('has taken the image databases/test.main over');
     expect(await cluster.must('destroy', '--yes')).toMatchObject({
       kept: ["the image databases/test.main is not this cluster's"],
     });
