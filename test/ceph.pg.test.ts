@@ -58,7 +58,8 @@ describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000
         await ceph.admin('ceph', 'osd', `set-${kind}-ratio`, ratio);
     };
     const faults = [
-      ['storage-silent', () => ceph.signal('SIGSTOP'), () => ceph.signal('SIGCONT')],
+      // After SIGSTOP and SIGCONT, a single OSD may delay its requests for good.
+      ['storage-silent', () => ceph.signal('SIGKILL', 'osd.0'), () => ceph.startDaemon('osd.0')],
       ['storage-full', () => fullAt('0.001'), () => fullAt('0.95')],
     ] as const;
     for (const [code, begin, end] of faults) {
