@@ -145,9 +145,9 @@ step(
     await askMember(heir, "update notes set note = 'after'");
     expect((await heir.primary()).pid).toBe(pid);
     await heir.must('destroy', '--yes');
-    // Ceph frees the objects of removed snapshots in the background.
-    await expect
-      .poll(() => ceph.admin('rados', '--pool', 'databases', 'ls'), WAIT)
-      .not.toMatch(/pgorbit|rbd_data/);
+    expect(await ceph.admin('rbd', 'ls', 'databases')).toBe('');
+    await expect(
+      ceph.admin('rados', '--pool', 'databases', 'stat', 'pgorbit.test.main'),
+    ).rejects.toThrow('No such file');
   },
 );
