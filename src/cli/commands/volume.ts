@@ -112,7 +112,7 @@ function reclaim(command: Command): void {
       );
       const freed = shared.reduce((sum, one) => sum + one.freed, 0);
       context.out.text(
-        `${formatBytes(freed)} of WAL shared again${compacted === undefined ? '' : `; ${formatBytes(compacted)} rewritten`}${recloned.length === 0 ? '' : `; recloned the replicas of ${recloned.join(', ')}`}. \`pgorbit volume du\` shows what is left; btrfs can take a minute to free the space.\n`,
+        `${formatBytes(freed)} of WAL shared again${compacted === undefined ? '' : `; ${formatBytes(compacted)} rewritten`}${recloned.length === 0 ? '' : `; recloned the running replicas of ${recloned.join(', ')}`}. \`pgorbit volume du\` shows what is left; the space can take a minute to become free.\n`,
       );
       if (compacted === 0)
         context.out.text(

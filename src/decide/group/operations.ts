@@ -395,7 +395,7 @@ function reclone(context: Context, operation: Of<'reclone'>): boolean {
   if (current === null) {
     const [next, ...left] = operation.left;
     if (next === undefined) {
-      finish(context, true, 'all members have been recloned');
+      finish(context, true, 'the members that run have been recloned');
       return true;
     }
     if (awaitsNews(context, next)) return false;
@@ -411,6 +411,13 @@ function reclone(context: Context, operation: Of<'reclone'>): boolean {
     context.change({
       operation: { ...operation, left, current: usable ? next : null, step: 'drain' },
     });
+    if (!usable && next !== context.record.primary)
+      context.tell({
+        level: 'warning',
+        kind: 'reclone',
+        member: next,
+        message: `${next} is not recloned, because it does not run as a replica`,
+      });
     return true;
   }
   const member = context.record.members[current];

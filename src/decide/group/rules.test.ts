@@ -718,6 +718,14 @@ const TESTS: Record<string, () => void> = {
     ).toMatchObject({ incarnation: 2, joined: false, goal: { kind: 'follow' } });
     scene.report('n2', { incarnation: 2 });
     expect(scene.decide()).toMatchObject({ operation: null, results: [{ ok: true }] });
+    scene.report('n3', { pid: null, state: 'stopped' });
+    scene.ask({ kind: 'reclone', group: 'main', members: ['n3'], drainMs: 5_000 });
+    scene.decide();
+    expect(scene.events, 'a replica that does not run is named').toEqual([
+      'reclone',
+      'reclone-done',
+    ]);
+    expect(scene.member('n3').incarnation).toBe(1);
   },
   // See also proof.test.ts.
   proven() {
