@@ -280,9 +280,11 @@ async function clearHome(home: string, file: ClusterFile, kept: string[]): Promi
     const isOwn = config?.clusterId === file.clusterId;
     if (dir === adminDir(home, file.cluster) || !(isOwn || isBegun)) continue;
     if (isOwn) {
-      for (const member of await memberDirs(dir, 'members'))
+      for (const member of await memberDirs(dir, 'members')) {
         for (const name of await names(member)) await removeWalOf(join(member, name));
-      await removeTree(join(dir, 'members'));
+        await removeTree(member).catch(ifMounted);
+      }
+      await removeTree(join(dir, 'members')).catch(ifMounted);
     }
     await rm(feedFolder(home, file.cluster, host), { recursive: true, force: true });
     await removeAgentFolder(join(dir, 'agent'));
@@ -299,6 +301,11 @@ async function clearHome(home: string, file: ClusterFile, kept: string[]): Promi
   await rmdir(admin);
   await rm(join(top, 'up.lock'), { force: true });
   await removeEmpty(top, kept);
+}
+
+/** A mount point has been emptied, and is reported with the folder that holds it. */
+function ifMounted(error: unknown): void {
+  if (errnoOf(error) !== 'EBUSY') throw error;
 }
 
 /** Removes the copies of the embedded PostgreSQL if no other cluster is left, and no agent of one. */

@@ -144,7 +144,7 @@ export async function destroyImage(
   if (foreign.length > 0)
     throw new PgorbitError(
       'not-ours',
-      `the image ${image.name} has snapshots that pgorbit did not take: ${foreign.join(', ')}`,
+      `the image ${image.name} has snapshots that pgorbit did not take: ${foreign.join(', ')}; to delete it with them, run \`rbd snap purge ${image.name} && rbd rm ${image.name}\``,
     );
   await image.addEntry(ENTRY.destroying(clusterId));
   const register = await Register.read(image);
