@@ -1,5 +1,5 @@
 /** Faults of a real Ceph and of its clients, and the commands that test/tours/ceph.pg.test.ts leaves out. */
-import { chmod, chown, mkdir, readFile, rename, writeFile } from 'node:fs/promises';
+import { chmod, chown, mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
 import { needingBuilds } from '../src/engine/testing/full-builds.ts';
@@ -16,10 +16,12 @@ import {
   type OnCeph,
 } from './support/ceph.ts';
 import { TestCluster } from './support/cluster.ts';
+import { targetsOf } from './support/connect.ts';
 import { signal } from './support/host.ts';
 import { loseAll } from './support/lose-all.ts';
 import { OLD_BIN, UPGRADE } from './support/major-upgrade.ts';
-import { runProgram } from './support/program.ts';
+import { queryAt } from './support/old-servers.ts';
+import { mustRun, runProgram } from './support/program.ts';
 import { healthy, WAIT } from './tours/tour.ts';
 
 const whyNot = await whyNoCeph();
@@ -296,6 +298,51 @@ describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000
     await askMember(heir, "update notes set note = 'heir'");
     await heir.must('backup');
     await heir.must('backup', 'verify');
+  });
+
+  test('stops while Ceph is away, and is destroyed with a disk for its overlays', async () => {
+    const { ceph, cluster, ask } = await up(() => ({ replicas: 1 }));
+    await ask('create table wide as select generate_series(1, 200000)');
+    await ceph.signal('SIGKILL', 'osd.0');
+    try {
+      await cluster.must('down', '--timeout', '2min');
+    } finally {
+      await ceph.startDaemon('osd.0');
+    }
+    const members = join(cluster.home, cluster.name, 'h2', 'members');
+    await mustRun('mount', ['--bind', members, members]);
+    onTestFinished(async () => void (await runProgram('umount', ['--lazy', members])));
+    await cluster.must('up');
+    expect(await ask('select count(*) from wide', 'n2')).toBe('200000');
+    expect(await cluster.must('destroy', '--yes')).toMatchObject({
+      kept: [expect.stringContaining('because of members in it')],
+    });
+    expect(await readdir(members)).toEqual([]);
+  });
+
+  test('has PgBouncer, new certificates, a restore as a new cluster, and a host that is removed', async () => {
+    const { ceph, cluster, ask } = await up(({ folder, firstPort }) => ({
+      replicas: 1,
+      more: [
+        `archive: { to: ${join(folder, 'backups')} }`,
+        `pgbouncer: { port: ${firstPort + 35} }`,
+      ],
+    }));
+    await cluster.must('backup');
+    await cluster.must('rotate', 'certificates');
+    await cluster.must('switchover');
+    const [pooled] = targetsOf(await cluster.uri('--endpoint', 'pgbouncer'));
+    await queryAt(pooled!, "update notes set note = 'pooled'");
+    await cluster.must('remove', 'n1');
+    await cluster.must('host', 'rm', 'h1');
+    expect(await ask('table notes')).toBe('pooled');
+    await cluster.must('backup');
+    await cluster.must('restore', '--as', 'copy', '--port', String(cluster.firstPort + 30));
+    expect(await cluster.must('sql', '--cluster', 'copy', '-c', 'table notes')).toMatchObject({
+      results: [{ rows: [['pooled']] }],
+    });
+    await cluster.must('destroy', '--cluster', 'copy', '--yes');
+    expect(await ceph.admin('rbd', 'ls', 'databases')).toContain(`${cluster.name}.main`);
   });
 
   const builds = needingBuilds('has a major upgrade, and its rollback', 15, 18);

@@ -15,7 +15,9 @@ async function main(): Promise<string | null> {
   const { values, positionals } = parseArgs({
     options: { osds: { type: 'string', default: '3' } },
     allowPositionals: true,
+    strict: false,
   });
+  if (Object.keys(values).length > 1) return 'Usage: npm run ceph -- [FOLDER] [--osds N]';
   const dir = resolve(process.env['INIT_CWD'] ?? '.', positionals[0] ?? 'ceph');
   const osds = Number(values.osds);
   if (!Number.isInteger(osds) || osds < 1 || osds > 9) return '--osds takes a number from 1 to 9';

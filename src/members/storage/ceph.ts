@@ -5,6 +5,7 @@
  */
 import { dirname, join } from 'node:path';
 import { holdingOf } from '../../common/place.ts';
+import { formatBytes } from '../../common/units.ts';
 import type { ClientPurpose, Marker } from '../../contract/member-files.ts';
 import { imageName, type OverlayReport, type WriterRequest } from '../../model/ceph.ts';
 import type { DiskSpace } from '../../model/disk.ts';
@@ -176,12 +177,16 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
 
   /** @param flushes whether the file system is unmounted in order, for which Ceph has to answer */
   async #detach(flushes: boolean): Promise<void> {
-    const { attachments } = this.#machine;
+    const { attachments, clock } = this.#machine;
     const { snapshot, address } = this.#purpose ?? {};
     if (flushes && address !== undefined)
       await attachments.setPatience(this.#folder, stallTimeoutOf(this.orders().spec));
     else await attachments.disconnect(this.#folder);
-    await attachments.detach(this.#folder);
+    // The client's own probe reads from the overlay, and so does not notice that Ceph is away.
+    const cancel = clock.after(stallTimeoutOf(this.orders().spec), () => {
+      if (snapshot !== undefined) void attachments.disconnect(this.#folder).catch(() => undefined);
+    });
+    await attachments.detach(this.#folder).finally(cancel);
     await this.#user?.ended();
     // A reader that has not signed off is blocklisted when its snapshot is removed.
     if (snapshot !== undefined && address !== undefined)
@@ -323,9 +328,10 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
   async requireRoom(): Promise<void> {
     const { homeDir } = this.place;
     const space = await this.#machine.diskSpace(homeDir);
-    if (space.freeBytes < 2 * overlayReserve(space))
+    const missing = 2 * overlayReserve(space) - space.freeBytes;
+    if (missing > 0)
       throw new PgorbitError('volume-full', `the disk of ${homeDir} has no room for an overlay`, {
-        hint: 'free space there: a replica on Ceph keeps its WAL and all pages that it has replayed on its own machine',
+        hint: `free at least ${formatBytes(missing)} there: a replica on Ceph keeps its WAL and all pages that it has replayed on its own machine`,
       });
   }
 
