@@ -5,6 +5,7 @@ import type { TestCeph } from '../test/ceph/ceph.ts';
 import { cephManifest, startCeph, type OnCeph } from '../test/support/ceph.ts';
 import { TestCluster } from '../test/support/cluster.ts';
 import { targetsOf } from '../test/support/connect.ts';
+import { queryAt } from '../test/support/old-servers.ts';
 import { Writer } from '../test/support/writer.ts';
 import { BareServer } from './ceph/bare.ts';
 import { chosen, roundsOf, type Bench, type BenchContext, type Row } from './lib/bench.ts';
@@ -17,6 +18,8 @@ import { errorsOf, load, READERS, sample, WRITERS } from './sharing.ts';
 const GB = 1024 ** 3;
 const SETTINGS = { shared_buffers: '256MB', max_wal_size: '1GB' };
 const GROUP = [`settings: ${JSON.stringify(SETTINGS)}`, 'reclone_above: 0'];
+const FILES =
+  'select sum(pg_database_size(oid)) + (select sum(size) from pg_ls_waldir()) as bytes from pg_database';
 
 type Step = (context: BenchContext, ceph: TestCeph) => Promise<Row[]>;
 const STEPS: Record<string, Step> = { rate, attach, failover, sharing };
@@ -170,7 +173,10 @@ function failover(context: BenchContext, ceph: TestCeph): Promise<Row[]> {
         const written =
           performance.timeOrigin + (await writer.acknowledgedAfter(performance.now(), 120_000));
         await cluster.must('up');
-        const decided = (await cluster.events()).findLast(({ kind }) => kind === 'primary-lost')!;
+        const events = await cluster.events();
+        const decided = events.findLast(({ kind }) => kind === 'primary-lost')!;
+        for (const { time, message } of events.slice(events.indexOf(decided)).slice(0, 8))
+          context.say(`after ${Date.parse(time) - Date.parse(decided.time)} ms: ${message}`);
         const pgorbit = seconds(written - Date.parse(decided.time));
         await killUnderLoad(bare.uri, () => bare.kill());
         const started = performance.now();
@@ -187,7 +193,7 @@ function failover(context: BenchContext, ceph: TestCeph): Promise<Row[]> {
   });
 }
 
-/** The load of the benchmark `sharing`. One copy is what the file system in the image has in use. */
+/** The load of the benchmark `sharing`. One copy is the primary's data and WAL. */
 async function sharing(context: BenchContext, ceph: TestCeph): Promise<Row[]> {
   const { quick, say } = context;
   const time = quick ? 20 : 1800;
@@ -198,14 +204,16 @@ async function sharing(context: BenchContext, ceph: TestCeph): Promise<Row[]> {
     await initialise(await cluster.uri('--member', 'n1'), quick ? 5 : 100);
     await cluster.must('scale', '--replicas', '3');
     const [rw, ro] = [await cluster.uri('--endpoint', 'rw'), await cluster.uri('--endpoint', 'ro')];
+    const [primary] = targetsOf(await cluster.uri('--member', 'n1'));
     const [looks, writers, readers] = await Promise.all([
       sample(time, quick ? 5_000 : 30_000, async () => {
         const [volume] = (await cluster.must<{ volumes: VolumeStatus[] }>('volume', 'du')).volumes;
         const overlayBytes = volume!.members.reduce((sum, one) => sum + one.exclusive, 0);
-        say(
-          `${volume!.copies} copies in Ceph, and ${Math.round(overlayBytes / 2 ** 20)} MB of overlays`,
-        );
-        return { copies: volume!.copies!, overlayBytes };
+        // `volume du` compares with `df`, which also counts what XFS has only reserved.
+        const [files] = await queryAt<{ bytes: string }>(primary!, FILES);
+        const copies = significant((volume!.copies! * volume!.bytes.shared) / Number(files!.bytes));
+        say(`${copies} copies in Ceph, and ${Math.round(overlayBytes / 2 ** 20)} MB of overlays`);
+        return { copies, overlayBytes };
       }),
       load(rw, time, WRITERS),
       load(ro, time, READERS),

@@ -10,6 +10,12 @@ function beside(column: string, key: string, first: string, second: string): Tab
   return { [first]: a, [second]: b, ratio: over(a, b) };
 }
 
+/** Two columns of the same rows under their titles, and the first over the second. */
+function pair(columns: Record<string, string>): Table['cells'] {
+  const cells = Object.entries(columns).map(([title, column]) => [title, of(column)] as const);
+  return { ...Object.fromEntries(cells), ratio: over(cells[0]![1], cells[1]![1]) };
+}
+
 const ATTACH: Table = {
   by: { volume: 'fs', scale: 'scale', data: 'state' },
   cells: {
@@ -167,6 +173,31 @@ export const SECTIONS: Record<string, Section> = {
           time: of('total'),
           'writes per second': of('tps'),
           'WAL, MB': megabytes('walBytes'),
+        },
+      },
+    ],
+  },
+  ceph: {
+    command: 'ceph --steps rate,attach,failover',
+    faults: ['missing'],
+    tables: [
+      { cells: pair({ 'TPC-B': 'tps', 'plain PostgreSQL': 'plainTps' }) },
+      { cells: pair({ 'new replica at scale 100': 'large', 'at scale 10': 'small' }) },
+      { cells: pair({ failover: 'pgorbit', 'bare commands': 'bare' }) },
+    ],
+  },
+  'ceph-sharing': {
+    command: 'ceph --steps sharing',
+    rounds: 1,
+    faults: ['clientErrors'],
+    tables: [
+      {
+        cells: {
+          'mean copies': of('meanCopies'),
+          'most copies': of('peakCopies'),
+          'mean overlays, MB': megabytes('meanOverlayBytes'),
+          'most overlays, MB': megabytes('peakOverlayBytes'),
+          'writes per second': of('writeTps'),
         },
       },
     ],
