@@ -68,7 +68,8 @@ export class TestCeph {
   }
 
   async #run(...command: string[]): Promise<string> {
-    const [file, ...args] = [...(this.#options.runIn ?? []), ...command];
+    // Debian 13's OSD finds its classes by a relative path.
+    const [file, ...args] = [...(this.#options.runIn ?? []), 'env', '--chdir=/', ...command];
     const result = await run(file!, args, { signal: AbortSignal.timeout(120_000) });
     if (result.code !== 0) throw new Error(`${command.join(' ')}: ${complaint(result)}`);
     return result.stdout;
