@@ -189,6 +189,12 @@ export function queryFor(messages: readonly Buffer[], columns: Heading): string 
   return `select ${list.join(', ')} from rows from (${arrays.join(', ')}) as collected(${names})`;
 }
 
+/** Returns an array of the distinct values in DataRow messages that have one column. */
+export function arrayFor(messages: readonly Buffer[], type: string): string {
+  const values = new Set(messages.map((message) => parseDataRow(message.subarray(HEAD))[0]));
+  return `${quoteLiteral(arrayOf([...values]))}::pg_catalog.text[]::${type}[]`;
+}
+
 const [TAB, NEWLINE, RETURN, BACKSLASH] = [9, 10, 13, 92] as const;
 
 /**

@@ -51,7 +51,7 @@ export function copy(text: string, statement: CopyStmt, context: Context): Promi
       (await transaction.on(GTM)).backend,
       `select from ${sql.slice(at, sql.afterName(at))}`,
     );
-    await context.revalidation.confirm();
+    await context.revalidation.confirmWithMap();
   };
   if (table === null)
     return transaction.within(async () => {

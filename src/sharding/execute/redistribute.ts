@@ -186,11 +186,12 @@ async function lockMoves(
   gtm: Backend,
   context: Context,
 ): Promise<{ moves: Moves; neighbors: string[] }> {
-  const [[oid, repaired] = []] = await gtm.run(
-    `select ${quoteLiteral(command.table)}::pg_catalog.regclass::pg_catalog.oid, pg_catalog.current_setting('${REPAIR_SETTING}', true)`,
-  );
-  const others = new Set(repaired?.match(/\d+/g));
   for (const locked = new Set<string>(); ;) {
+    // After a wait for locks, the name may be that of another table.
+    const [[oid, repaired] = []] = await gtm.run(
+      `select ${quoteLiteral(command.table)}::pg_catalog.regclass::pg_catalog.oid, pg_catalog.current_setting('${REPAIR_SETTING}', true)`,
+    );
+    const others = new Set(repaired?.match(/\d+/g));
     const all = await tablesFrom(
       gtm,
       context.database.hasScopes

@@ -247,6 +247,66 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect(await run('select count(distinct v) from t')).toEqual(['4']);
   });
 
+  it('COPY behind a DISTRIBUTE BY that changes nothing', async () => {
+    await run(TABLE);
+    const other = await RawSession.open(cluster.shards.port, { password: 'secret' });
+    onTestFinished(() => other.end());
+    await run('begin; alter table t distribute by hash (id)');
+    other.send(query('copy t (id) from stdin'));
+    await untilWaiting(1);
+    await run('commit');
+    await other.read(1, 'G');
+    other.send(message('d', Buffer.from('20\n21\n22\n23\n')), copyDone());
+    expect(await other.read()).toBe('COPY_4 [I]');
+    expect(await run('select count(*) from t')).toEqual(['13']);
+  });
+
+  it.each(['a swap by renames', 'DROP and CREATE'] as const)(
+    'DISTRIBUTE BY behind %s',
+    async (change) => {
+      await run(TABLE);
+      await run(`begin; ${CHANGES[change]}`);
+      const moved = run('alter table t distribute by modulo (k)', await elsewhere());
+      await untilWaiting(1);
+      await run('commit');
+      await moved;
+      expect(
+        await run("select pcrelid::regclass from pgxc_class where pclocatortype = 'M'"),
+      ).toEqual(['t']);
+      expect(await run('select id from t where k = 104')).toEqual(['4']);
+    },
+  );
+
+  it('FOR UPDATE with a subquery of its table locks only the rows that it returns', async () => {
+    await run(`create table tree (id int primary key, root int);
+      insert into tree values (1, 1), (2, 1), (3, 1), (4, 4), (5, 4), (6, null)`);
+    const locking = (ids: string): string =>
+      `select id from tree where (root in (select root from tree where id in (${ids}))) order by id for update`;
+    const other = await elsewhere();
+    expect(await run(locking('6, 7'))).toEqual([]);
+    expect(await run(locking('2, 5'))).toEqual(['1', '2', '3', '4', '5']);
+    await run(`create table words (id int primary key, w varchar(9));
+      insert into words values (1, 'a"b'), (2, 'a"b'), (3, 'NULL'), (4, null), (5, 'NULL'), (6, '')`);
+    const same =
+      'select id from words where w in (select w from words where id = $1) order by id for share';
+    for (const [id, ids] of [
+      [1, '1,2'],
+      [3, '3,5'],
+      [4, ''],
+      [6, '6'],
+    ])
+      expect((await run(same, other, [id])).join()).toBe(ids);
+    expect(await run(`begin; ${locking('2')}`)).toEqual(['1', '2', '3']);
+    const free = 'select id from tree order by id for update skip locked';
+    expect(await run(free, other)).toEqual(['4', '5', '6']);
+    const waiting = run(`begin; ${locking('1')}`, other);
+    await untilWaiting(1);
+    // As in PostgreSQL, the waiting statement drops a row that has left, and misses a new one.
+    await run('update tree set root = 3 where id = 3; insert into tree values (7, 1); commit');
+    expect(await waiting).toEqual(['1', '2']);
+    await run('commit', other);
+  });
+
   it('a replaced view', async () => {
     await run(`${TABLE}; ${copied('replication')}; create view v as select id from n`);
     const other = await elsewhere();

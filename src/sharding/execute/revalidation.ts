@@ -129,6 +129,12 @@ export class Revalidation {
     return this.#confirming;
   }
 
+  /** For a statement that has its locks on the gtm, and can't begin again if a datanode refuses its map. */
+  async confirmWithMap(): Promise<void> {
+    await this.confirm();
+    if (this.#view.isStale) await this.#view.refresh();
+  }
+
   /** Ends a statement that has failed. Returns OutdatedPlan if that may be the reason, or else the error. */
   async explain(cause: unknown): Promise<unknown> {
     const found = await this.confirm()?.catch((other: unknown) => other);

@@ -10,7 +10,7 @@ import { parseStatement } from '../plan/tree.ts';
 import type { Context } from '../session/context.ts';
 import { ALL_AS_TEXT, type Description, type Wanted } from '../session/exchange.ts';
 import { change } from './change.ts';
-import { collectAnswer, queryFor } from './collect.ts';
+import { arrayFor, collectAnswer, queryFor } from './collect.ts';
 import { insert } from './insert.ts';
 import { runLocking } from './locking.ts';
 import { headingOf, plannerOf } from './planner.ts';
@@ -70,7 +70,7 @@ async function runSteps(plan: StepsPlan, context: Context): Promise<string> {
     const rows = await collectAnswer(step.precedesReads ? notLast(context) : context, (inner) =>
       runStatement(query, ALL_AS_TEXT, inner),
     ).catch((error: unknown) => refuseEarlyCheck(error, step, context));
-    results.push(queryFor(rows, columns));
+    results.push(step.isArray ? arrayFor(rows, columns[0]!.type) : queryFor(rows, columns));
     if (step.head !== null) named.push(`${step.head} (${results.at(-1)})`);
   }
   return fill(plan, results);

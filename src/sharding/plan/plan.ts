@@ -3,6 +3,7 @@
  * value: execute/statement.ts runs it, and show.ts prints it.
  */
 import type { InsertStmt, Node, RangeVar, ResTarget, UpdateStmt } from 'libpg-query';
+import { ClientError } from '../../wire/server.ts';
 import { TEMPORARY } from '../catalog/routines.ts';
 import { isReplicated, type Relation } from '../catalog/tables.ts';
 import { notSupported } from '../nodes.ts';
@@ -17,7 +18,12 @@ import { planQuery, type QueryPlan } from './query.ts';
 import { SqlText } from './sql-text.ts';
 import { checkSystemColumns } from './system-columns.ts';
 import { mentionsTime } from './time.ts';
-import { planLockingSubquery, planWithQueries, type StepsPlan } from './steps.ts';
+import {
+  planLockingSubquery,
+  planUnlockedSubquery,
+  planWithQueries,
+  type StepsPlan,
+} from './steps.ts';
 import { locksRows, parseStatement } from './tree.ts';
 import { locksOnDatanodes } from './locked.ts';
 
@@ -59,7 +65,12 @@ export async function planStatement(original: string, planner: Planner): Promise
   if (steps !== null) return steps;
   const isChange = target !== null && !('InsertStmt' in statement);
   if (locks && locksOnDatanodes(statement, scope))
-    return planLocking(text, statement, isChange, planner);
+    return planLocking(text, statement, isChange, planner).catch(async (error: unknown) => {
+      const isRefused = error instanceof ClientError && error.state === '0A000';
+      const first = isRefused ? await planUnlockedSubquery(text, statement, planner) : null;
+      if (first === null) throw error;
+      return first;
+    });
   if (isChange) return planChange(text, planner);
   const found = inspect(statement, scope);
   const relations = [...found.relations.values()];

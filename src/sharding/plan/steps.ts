@@ -3,10 +3,12 @@ import type { CommonTableExpr, Node, SelectStmt, WithClause } from 'libpg-query'
 import type { Relation } from '../catalog/tables.ts';
 import { notSupported } from '../nodes.ts';
 import { CHANGES, inspect, type Scope } from './inspect.ts';
+import { conjuncts } from './pins.ts';
 import { placeholder, type Heading, type Planner } from './planner.ts';
 import { SqlText } from './sql-text.ts';
-import { kindOf, lastName, parseStatement, walk, type Fields } from './tree.ts';
-import { isLockingClause } from './locked.ts';
+import { SYSTEM_COLUMNS } from './system-columns.ts';
+import { kindOf, lastName, locksRows, parseStatement, walk, type Fields } from './tree.ts';
+import { copiesOf, isLockingClause, lockedBy } from './locked.ts';
 
 /** A statement with a placeholder for the result of each step. The rest is planned afterwards. */
 export interface StepsPlan {
@@ -23,6 +25,8 @@ export interface Step {
   columns?: Heading;
   /** The beginning of a WITH query, by which later steps read its result; null for a subquery. */
   head: string | null;
+  /** Whether its placeholder stands for an array of its only column, and not for a query. */
+  isArray?: boolean;
   /** Whether the statement takes further snapshots afterwards. */
   precedesReads: boolean;
   /** The tables that the statement changes afterwards. */
@@ -160,6 +164,45 @@ export async function planLockingSubquery(
       text: sql.with([sql.replacement(open + 1, close, placeholder(0))]),
       steps: [{ query, columns, head: null, precedesReads: true, laterTargets: [] }],
       sharesSnapshot: false,
+    };
+  }
+  return null;
+}
+
+/**
+ * Returns the first condition `column IN (subquery)` of a query that locks rows, if the subquery can run
+ * on its own. PostgreSQL locks none of its rows. A query with LIMIT or with a replicated table locks in
+ * several steps, which can't share a snapshot with it.
+ */
+export async function planUnlockedSubquery(
+  text: string,
+  statement: Node,
+  planner: Planner,
+): Promise<StepsPlan | null> {
+  const { scope } = planner;
+  if (!('SelectStmt' in statement)) return null;
+  const select = statement.SelectStmt;
+  const locksCopies = lockedBy(select, scope).some((one) => copiesOf(one, scope).length > 0);
+  if (locksCopies || select.limitCount !== undefined || select.withClause !== undefined)
+    return null;
+  const sql = new SqlText(text);
+  for (const condition of conjuncts(select.whereClause)) {
+    if (!('SubLink' in condition)) continue;
+    const { testexpr, subselect, location } = condition.SubLink;
+    const at = sql.at(location);
+    if (sql.word(at) !== 'in' || !('ColumnRef' in testexpr!)) continue;
+    if (locksRows(subselect!) || usesSystemColumns(subselect, ...SYSTEM_COLUMNS)) return null;
+    const close = sql.find(at + 1, ')');
+    const query = sql.slice(at + 2, close);
+    if ((await planner.headingOfSubquery(query)) === null) return null;
+    const columns = await planner.headingOf(query, true);
+    const { type, collation } = columns[0]!;
+    if (collation !== null || type.endsWith(']') || !planner.canCopy(columns)) return null;
+    return {
+      kind: 'steps',
+      text: sql.with([sql.replacement(at, close + 1, `= any (${placeholder(0)})`)]),
+      steps: [{ query, columns, head: null, isArray: true, precedesReads: true, laterTargets: [] }],
+      sharesSnapshot: true,
     };
   }
   return null;
