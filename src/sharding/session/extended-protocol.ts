@@ -21,6 +21,7 @@ import {
   type Prepared,
 } from './request.ts';
 import { checkColumns, resultChanged } from './result-type.ts';
+import { share } from './shared-statements.ts';
 import type { Analysis, Analyst } from '../plan/analysis.ts';
 import { dependsOnChange } from '../plan/dependencies.ts';
 import { readClusterCommand } from '../plan/syntax.ts';
@@ -128,7 +129,7 @@ export class ExtendedProtocol {
     const description = await this.#describe(statement);
     if (prepared.has(name))
       throw new ClientError('42P05', `prepared statement "${name}" already exists`);
-    prepared.set(name, asDescribed(statement, description));
+    prepared.set(name, share(asDescribed(statement, description), this.#context.analyst()));
   }
 
   async #answerOne(one: Message): Promise<Buffer> {

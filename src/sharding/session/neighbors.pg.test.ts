@@ -57,6 +57,35 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     await expect(run('select counted()', fresh)).rejects.toThrow('may use distributed tables');
   });
 
+  it('sessions that take turns share a prepared statement only if it means the same', async () => {
+    await run(`create table t (id int primary key, v text); insert into t values (1, 'a');
+      create table public.other (like t); insert into other values (1, 'b')`);
+    const port = await cluster.shards.addCoordinator({ connections: 2 });
+    const open = (): Promise<Client[]> =>
+      Promise.all([1, 2, 3, 4].map(() => cluster.session({ port })));
+    const inTurns = async (sessions: Client[], name: string, textOf: (i: number) => string) => {
+      const found = [];
+      for (const [i, one] of [...sessions.entries(), ...sessions.entries()])
+        found.push((await one.query({ name, text: textOf(i), values: [1] })).rows[0].v);
+      return found;
+    };
+    const sessions = await open();
+    const from = (table: string): string => `select v from ${table} where id = $1`;
+    expect((await inTurns(sessions, 'differs', (i) => from(i % 2 ? 'other' : 't'))).join('')).toBe(
+      'abababab',
+    );
+    expect((await inTurns(sessions, 'same', () => from('t'))).join('')).toBe('aaaaaaaa');
+    const direct = `execute direct on (dn1, dn2, dn3) 'select custom_plans + generic_plans from pg_prepared_statements where name = ''same'''`;
+    expect(Math.max(...(await run(direct, sessions[3])).map(Number))).toBeGreaterThan(2);
+    expect(await run('select name from pg_prepared_statements', sessions[3])).toEqual([]);
+    await run('alter table t alter v type text collate "C"');
+    expect((await inTurns(await open(), 'same', () => from('t'))).join('')).toBe('aaaaaaaa');
+    for (const [i, one] of sessions.entries())
+      await run(`set datestyle = 'iso, ${i % 2 ? 'dmy' : 'mdy'}'`, one);
+    const month = "select extract(month from date '01/02/2030') as v from t where id = $1";
+    expect((await inTurns(sessions, 'month', () => month)).join('')).toBe('12121212');
+  });
+
   it('a query that has waited for a new column returns it', async () => {
     await run('create table t (id int); insert into t values (1), (2)');
     const reader = await cluster.session();

@@ -6,7 +6,10 @@
 import type { Backend } from '../../router/servers/backend.ts';
 import { NO_STATE } from '../../router/session/session-state.ts';
 import { close, SYNC } from './exchange.ts';
+import { isShared } from './shared-statements.ts';
 
+/** A connection with more prepared statements keeps none for the next session. */
+const MOST_KEPT = 200;
 const parked = new WeakMap<Backend, Map<string, Backend>>();
 
 /** @param isSoiled whether code may have left more than the coordinator's settings on the datanodes */
@@ -16,10 +19,10 @@ export function park(gtm: Backend, datanodes: Map<string, Backend>, isSoiled: bo
       for (const backend of unpark(gtm).values()) backend.terminate();
     });
   parked.set(gtm, datanodes);
-  closeStatements(gtm);
+  closeStatements(gtm, false);
   for (const backend of datanodes.values()) {
     backend.resume();
-    closeStatements(backend);
+    closeStatements(backend, !isSoiled && backend.statements.size <= MOST_KEPT);
     backend.user = {
       reply: () => true,
       answered: () => undefined,
@@ -42,10 +45,14 @@ export function unpark(gtm: Backend): ReadonlyMap<string, Backend> {
   return datanodes ?? new Map();
 }
 
-/** The next session must not find the statements of this one. */
-function closeStatements(backend: Backend): void {
-  const names = [...backend.statements.keys()].filter((name) => name !== '');
-  backend.statements.clear();
+/** @param keepsShared false on the gtm, where the next session could list and execute them by name */
+function closeStatements(backend: Backend, keepsShared: boolean): void {
+  const names: string[] = [];
+  for (const [name, parse] of backend.statements) {
+    if (keepsShared && isShared(parse)) continue;
+    backend.statements.delete(name);
+    if (name !== '') names.push(name);
+  }
   if (names.length === 0) return;
   const messages = Buffer.concat([...names.map((name) => close('S', name)), SYNC]);
   backend.exchange(messages, () => undefined).catch(() => backend.cut());
