@@ -87,9 +87,12 @@ export const LONG_FAULTS = {
     const { clock, disks, spec } = world;
     const { barred } = world.ceph!;
     const { host } = disks.servers.find(({ open }) => open)!;
-    const others = Object.values(spec.members).filter((one) => one.host !== host);
+    // The record keeps a primary that the manifest has dropped, and the former host of a member.
+    const { members, voters } = world.store.documents.record!.value;
+    const isElsewhere = (name: string): boolean => (members[name]?.host ?? host) !== host;
+    const others = Object.values(spec.members).filter(({ name }) => isElsewhere(name));
     const hasQuorum =
-      spec.commit === 'async' || 2 * others.length > Object.keys(spec.members).length;
+      spec.commit === 'async' || 2 * voters.filter(isElsewhere).length > voters.length;
     if (spec.failover !== 'automatic' || !hasQuorum || !others.some((one) => one.promote !== false))
       return;
     world.trace(() => `fault: ${host} does not reach Ceph for a long time`);

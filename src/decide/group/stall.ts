@@ -145,7 +145,11 @@ function successorOf(
     return { why: 'a successor would have to replay the same WAL' };
   const isOfDisk = cause === 'disk' || cause === 'read-only';
   if (isOfDisk && traitsOf(spec).onVolume && !mayBeCutOff)
-    return { why: 'the other members have the same disk' };
+    return {
+      why: movesImage
+        ? 'no other member is known to reach Ceph, and enough voters that do'
+        : 'the other members have the same disk',
+    };
   const isSound = (name: string): boolean => {
     const member = context.record.members[name];
     const report = context.report(name);
