@@ -305,7 +305,7 @@ describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000
     await ask('create table wide as select generate_series(1, 200000)');
     await ceph.signal('SIGKILL', 'osd.0');
     try {
-      await cluster.must('down', '--timeout', '2min');
+      await cluster.must('down', '--timeout', '45s');
     } finally {
       await ceph.startDaemon('osd.0');
     }

@@ -100,6 +100,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     this.breakOff();
     const { server, storage } = this.member;
     try {
+      await storage.image?.limitWaits();
       await server.adopt();
       this.member.suspension.look();
       await stopServer(this.member, 'fast');

@@ -177,16 +177,11 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
 
   /** @param flushes whether the file system is unmounted in order, for which Ceph has to answer */
   async #detach(flushes: boolean): Promise<void> {
-    const { attachments, clock } = this.#machine;
+    const { attachments } = this.#machine;
     const { snapshot, address } = this.#purpose ?? {};
-    if (flushes && address !== undefined)
-      await attachments.setPatience(this.#folder, stallTimeoutOf(this.orders().spec));
+    if (flushes && address !== undefined) await this.limitWaits();
     else await attachments.disconnect(this.#folder);
-    // The client's own probe reads from the overlay, and so does not notice that Ceph is away.
-    const cancel = clock.after(stallTimeoutOf(this.orders().spec), () => {
-      if (snapshot !== undefined) void attachments.disconnect(this.#folder).catch(() => undefined);
-    });
-    await attachments.detach(this.#folder).finally(cancel);
+    await attachments.detach(this.#folder);
     await this.#user?.ended();
     // A reader that has not signed off is blocklisted when its snapshot is removed.
     if (snapshot !== undefined && address !== undefined)
@@ -260,7 +255,7 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
   override async close(): Promise<void> {
     const { attachments } = this.#machine;
     if (this.term !== null && attachments.stateOf(this.#folder).is === 'working') {
-      await attachments.setPatience(this.#folder, stallTimeoutOf(this.orders().spec));
+      await this.limitWaits();
       const image = this.#open(AbortSignal.timeout(stallTimeoutOf(this.orders().spec)));
       // Without Ceph, the cluster has to stop all the same.
       await raiseCounter(image, this.#counter).catch(() => undefined);
@@ -313,6 +308,11 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
       if (!signal.aborted) this.#noteLost(error);
       throw error;
     }
+  }
+
+  async limitWaits(): Promise<void> {
+    if (this.#purpose !== null)
+      await this.#machine.attachments.setPatience(this.#folder, stallTimeoutOf(this.orders().spec));
   }
 
   isRolledBack(accepts: boolean, signal: AbortSignal): Promise<boolean> {

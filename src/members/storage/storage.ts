@@ -61,6 +61,8 @@ export interface GroupImage {
    * @throws `fenced`, `fence-failed`, `not-ours`, `host-unreachable`, and others
    */
   take(stopServer: () => Promise<void>, signal: AbortSignal): Promise<void>;
+  /** For a shutdown: from now on, the client ends if Ceph does not answer for `stall_timeout`. */
+  limitWaits(): Promise<void>;
   /** @param accepts whether the attached image is to count as it is from now on */
   isRolledBack(accepts: boolean, signal: AbortSignal): Promise<boolean>;
   /** Declares that the folder in the image is the member's own. */

@@ -52,7 +52,7 @@ exec 9<"$device"
 losetup --detach "$device"
 echo "$device" >device.new && mv device.new device
 
-quiet=0 before=
+quiet=0 stuck=0 before=
 trap quiet=0 USR1
 (
   while dd if=fuse/disk of=/dev/null bs=4096 count=1 iflag=direct status=none && kill -USR1 $$; do
@@ -63,11 +63,14 @@ trap quiet=0 USR1
 while :; do
   sleep 1
   # The probe may wait behind other requests, whose completion also shows that the host answers.
-  read -r reads _ _ _ writes _ <"/sys/block/${device#/dev/}/stat"
-  [ "$reads $writes" = "$before" ] || quiet=0
+  read -r reads _ _ _ writes _ _ _ waiting _ <"/sys/block/${device#/dev/}/stat"
+  [ "$reads $writes" = "$before" ] || quiet=0 stuck=0
+  # An overlay answers the probe by itself, also while other requests wait for Ceph.
+  case $waiting$uri in [1-9]*json:*) stuck=$((stuck + 1)) ;; *) stuck=0 ;; esac
   before="$reads $writes"
   read -r timeout <patience
   [ $quiet -lt "$timeout" ] || end "it has not answered for $quiet s"
+  [ $stuck -le "$timeout" ] || end "it has not answered for $timeout s"
   if [ $quiet -ge 3 ]; then : >silent; elif [ -e silent ]; then rm silent; fi
   quiet=$((quiet + 1))
 done
