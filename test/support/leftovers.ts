@@ -89,6 +89,8 @@ export async function clearLeftovers(
 ): Promise<void> {
   await endAgents(folder);
   for (const id of findCompanions(folder)) await kill(id, 'router or logger');
+  // A server that waits for a Ceph that has gone can't be killed, nor its image unmounted.
+  for (const attachment of attachmentsOf(folder)) await ATTACHMENTS.disconnect(attachment);
   await Promise.all((await findPostmasters([folder, ...volumes])).map(({ id }) => quit(id)));
   // Kills all processes in the cgroup, including the backends of a postmaster that is already dead.
   for (const name of await cgroupsOf(folder)) {
