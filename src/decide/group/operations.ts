@@ -468,7 +468,10 @@ function reclone(context: Context, operation: Of<'reclone'>): boolean {
     return true;
   }
   // The time for copying depends on the amount of data, so it has no limit.
-  const copying = report?.state === 'attaching';
+  // Nor has the replay from a snapshot on Ceph, which covers all WAL since a checkpoint began.
+  const isStarting = report?.state === 'starting' || report?.state === 'catching-up';
+  const isReplaying = traitsOf(context.spec).movesImage && isStarting && report.error == null;
+  const copying = report?.state === 'attaching' || isReplaying;
   const sinceCopy = context.heldFor(`copied:${operation.id}:${current}`, !copying);
   if (awaitsNews(context, current)) return false;
   // After an error, count from the start of the step, so that retries cannot extend the limit.

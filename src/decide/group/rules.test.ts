@@ -726,6 +726,15 @@ const TESTS: Record<string, () => void> = {
       'reclone-done',
     ]);
     expect(scene.member('n3').incarnation).toBe(1);
+
+    const onCeph = new Scene();
+    onCeph.spec.isOnCeph = true;
+    onCeph.ask({ kind: 'reclone', group: 'main', members: ['n2'], drainMs: 5_000 });
+    onCeph.decide();
+    onCeph.decide(6_000);
+    onCeph.report('n2', { incarnation: 2, state: 'starting', ready: false, streamingFrom: null });
+    onCeph.decide();
+    expect(onCeph.decide(200_000).operation, 'a replay may take long').not.toBeNull();
   },
   // See also proof.test.ts.
   proven() {
