@@ -50,6 +50,24 @@ export async function readCoverage(
   };
 }
 
+/**
+ * The backups of a sharded cluster whose parts lead to the present in the gtm and in all these datanodes.
+ * @param usable from readCoverage()
+ */
+export async function continuedAmong(
+  gtm: SystemFolder,
+  usable: readonly BackupInfo[],
+  datanodes: readonly string[],
+): Promise<BackupInfo[]> {
+  const parts = new Set<string>();
+  for (const folder of [gtm, ...(await readDatanodes(gtm, usable)).map(({ system }) => system)])
+    for (const { group, sharded } of (await readCoverage(folder, false)).current)
+      parts.add(`${group} ${sharded?.point}`);
+  return usable.filter(({ group, sharded }) =>
+    [group, ...datanodes].every((one) => parts.has(`${one} ${sharded!.point}`)),
+  );
+}
+
 async function leadingToPresent(
   system: SystemFolder,
   infos: BackupInfo[],

@@ -18,6 +18,7 @@ import {
   startOf,
   writeHorizon,
 } from './holdings.ts';
+import { removeMarks } from './marks.ts';
 import { foreignAmong, recordedTimelines } from './origins.ts';
 import { removePoints } from './points.ts';
 import {
@@ -92,6 +93,8 @@ export async function pruneBackups(
     const { gone, kept, needed, isUnneeded } = choosePruned(holdings, policy);
     await removal.backups(gone);
     const segments = await removal.wal(infos, isUnneeded);
+    const oldest = kept.find(({ reasons }) => reasons.includes('window'));
+    await removal.marksBefore(infos.find(({ label }) => label === oldest?.backup));
     // This also finds the parts that an interrupted backup or removal has left without a whole.
     const points = new Set(
       infos.flatMap(({ label, sharded }) => (gone.includes(label) ? [] : (sharded?.point ?? []))),
@@ -276,6 +279,11 @@ class Removal {
     const none = new Set<string>();
     const holdings = { infos, ...timelines, pinned: none, incomplete: none };
     return this.wal(infos, choosePruned(holdings, policy).isUnneeded);
+  }
+
+  async marksBefore(info: BackupInfo | undefined): Promise<void> {
+    if (info?.sharded !== undefined)
+      await this.#do(() => removeMarks(this.#system, Date.parse(info.startedAt)));
   }
 
   /** The horizon is recorded first, so that nobody takes the missing segments for damage. */

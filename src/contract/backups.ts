@@ -179,6 +179,22 @@ export const RESTORE_POINT = format({
 });
 export type StoredPoint = Decoded<typeof RESTORE_POINT>;
 
+/** A file in marks/: for each time, in milliseconds since 1970, a position in each group's WAL. */
+export const MARKS = format({
+  version: 1,
+  schema: object({
+    format: oneOf(1),
+    marks: list(
+      object({
+        at: number,
+        groups: map(object({ systemIdentifier: text, ...fieldsOf(walPosition) })),
+      }),
+    ),
+  }),
+  damaged: { code: 'backup-damaged', hint: 'delete it; a restore then uses an earlier mark' },
+});
+export type Mark = Decoded<typeof MARKS>['marks'][number];
+
 /** A file in timelines/: the cluster in whose history a timeline was first seen, and when. */
 export const TIMELINE_ORIGIN = format({
   version: 1,

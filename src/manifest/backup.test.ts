@@ -48,6 +48,15 @@ describe('`backup`', () => {
     });
   });
 
+  it('of a gtm has its datanodes archive on those of its hosts that they have', () => {
+    const { groups } = specOf(
+      'sharding: { datanodes: [dn1] }, backup: { to: /repo }, archive: { to: /repo, hosts: [h1], source: primary }',
+      '  dn1: { storage: local, members: { n2: primary } }',
+    );
+    expect(groups['dn1']!.archive).toMatchObject({ to: '/repo', hosts: ['h1'], source: null });
+    expect(groups['dn1']).not.toHaveProperty('backup');
+  });
+
   it('is changed key by key', () => {
     const before = specOf('archive: /repo');
     const after = specOf('backup: { to: /repo, full: every 6h, keep: { weekly: 4, days: 7 } }');

@@ -14,7 +14,9 @@ export function* checkArchives(input: GroupInput): Problems {
       yield* checkArchive(input, archive, entry, [...entry, 'archive']);
   }
   const at = [...where, valueAt(raw, [...where, 'archive']) == null ? 'backup' : 'archive'];
-  if (group.repositories === undefined && group.archive !== null && isValid(...at))
+  // A datanode may have its `archive` from the gtm.
+  const isWritten = valueAt(raw, at) != null;
+  if (group.repositories === undefined && group.archive !== null && isWritten && isValid(...at))
     yield* checkArchive(input, group.archive, at, at);
 }
 

@@ -103,9 +103,18 @@ function withSharding(groups: Record<string, GroupSpec>): Record<string, GroupSp
       node.settings = withCitus(node.settings);
     }
     for (const node of datanodes) node.settings = { ...PREPARED_TRANSACTIONS, ...node.settings };
+    for (const node of datanodes) archiveWith(node, gtm);
     for (const node of [gtm, ...datanodes]) serveBackups(node, gtm);
   }
   return groups;
+}
+
+/** A restore to a mark needs the WAL of every datanode in the repository of the gtm. */
+function archiveWith(node: GroupSpec, { archive: archived, backup: wanted }: GroupSpec): void {
+  if (wanted === undefined || archived === null || node.archive !== null) return;
+  const own = new Set(Object.values(node.members).map((member) => member.host));
+  const hosts = archived.hosts?.filter((name) => own.has(name)) ?? null;
+  if (hosts?.length !== 0) node.archive = { ...archived, source: null, hosts };
 }
 
 /** Gives `node` what the backups of `owner` need. That is the group itself, or its gtm. */

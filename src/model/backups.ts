@@ -30,6 +30,16 @@ export const isArchiveSlot = (slot: string): boolean => slot.startsWith(ARCHIVE_
 
 export type BackupKind = 'full' | 'incremental';
 
+const marksStatus = object({
+  /** The end of the oldest backup whose WAL leads to the present in all groups. */
+  from: textOrNull,
+  /** Every commit before this time is in a mark, and archived. */
+  until: textOrNull,
+  /** Why no moment has been marked for some time. */
+  problem: textOrNull,
+});
+export type MarksStatus = TypeOf<typeof marksStatus>;
+
 export const backupStatus = object({
   /** The newest complete backup, scheduled or not. */
   last: nullable(object({ label: text, kind: word<BackupKind>(), stoppedAt: text, bytes: number })),
@@ -40,6 +50,8 @@ export const backupStatus = object({
    * moment of the oldest backup.
    */
   restorableFrom: textOrNull,
+  /** The times between which a sharded cluster can be restored to its marks. */
+  marks: optional(marksStatus),
   /** In the past while that backup is due; null without a schedule. */
   next: nullable(object({ kind: word<BackupKind>(), at: text })),
   overdue: boolean,

@@ -88,7 +88,7 @@ export const recoveryWindow = object({
   backups: list(restorable),
   /**
    * From the end of the first backup to `readAt` or later, without holes. A sharded cluster has none,
-   * because it is restored only to the moment of a backup.
+   * because its marks are not read here.
    */
   spans: list(span),
   /** What is wrong with backups that can't be read. A restore then has to name its backup. */

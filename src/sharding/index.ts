@@ -25,6 +25,7 @@ export {
 export { asOwner, citusDatabases, registeredIn, unregister } from './citus/membership.ts';
 export { hasCitus, markSharedObjects } from './citus/shared-objects.ts';
 export { CITUS_GID, CitusUpkeep } from './citus/upkeep.ts';
+export { activityOf, markMoment, type MarkedNode, type Moment } from './commit/mark.ts';
 export { finishTransactions, forgetOutcomes, preparedOn } from './commit/recovery.ts';
 export { DatanodeSetUp } from './compat.ts';
 export { onAll } from './nodes.ts';

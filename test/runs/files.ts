@@ -19,6 +19,7 @@ export const TOURS = [
   'test/tours/hosts',
   'test/tours/network-volume',
   'test/tours/sharded',
+  'test/sharded-recovery',
   'test/pgbouncer',
   'test/pgbouncer-logins',
   'test/undo-role',

@@ -62,6 +62,8 @@ export async function audit(uri: string, acknowledged: readonly number[]): Promi
 
 export class Transfers {
   readonly acknowledged: number[] = [];
+  /** When each transfer began, and when it was acknowledged. */
+  readonly times = new Map<number, { began: number; ended: number }>();
   /** Results that an unsharded server could never have returned. */
   readonly wrong: string[] = [];
   /** The SQLSTATEs of each client's errors (`lost` for a lost connection), writers first. */
@@ -133,12 +135,15 @@ export class Transfers {
     const id = (lastId += 1);
     // All transfers lock their accounts in the same order, to avoid deadlocks.
     const [payer, payee] = [1 + random(ACCOUNTS / 2), ACCOUNTS - random(ACCOUNTS / 2)];
+    const times = { began: Date.now(), ended: Infinity };
+    this.times.set(id, times);
     await client.query('begin');
     await this.#check(client, 'update accounts set balance = balance - 1 where id = $1', [payer]);
     await this.#check(client, `update accounts set balance = balance + 1 where id = ${payee}`);
     await this.#check(client, 'insert into ledger values ($1, $2, $3)', [payer, payee, id]);
     await client.query('commit');
     this.acknowledged.push(id);
+    times.ended = Date.now();
   }
 
   /** Runs a statement that must return or affect exactly one row. With `values`, it is prepared. */

@@ -5,7 +5,7 @@
  */
 import { awaitsArchiver, isOverdue, retryAfter } from '../../decide/cluster/backups.ts';
 import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
-import type { BackupStatus, BackupSurvey, BackupTask } from '../../model/backups.ts';
+import type { BackupStatus, BackupSurvey, BackupTask, MarksStatus } from '../../model/backups.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import type { PageCheck } from '../../model/report.ts';
 import type { BackupSettings, RepositorySpec, SecretsDocument } from '../../model/spec.ts';
@@ -121,6 +121,7 @@ export class BackupRunner {
   #seen: { status: StatusDocument | null; at: number } = { status: null, at: 0 };
   #known: Extract<ScheduleNews, { survey: unknown }> | null = null;
   #running: BackupStatus['running'] = null;
+  #marks: MarksStatus | null = null;
   /** `count` is 0 while the task only waits. `retryAt` is a time of performance.now(). */
   readonly #failures = new Map<
     BackupTask,
@@ -198,6 +199,7 @@ export class BackupRunner {
     return {
       ...survey,
       ageMs: age === null ? null : age - (age % AGE_STEP_MS),
+      ...(this.#marks && { marks: this.#marks }),
       running: this.#running,
       overdue: isOverdue(due, isFirstAttempt, now),
       ...(this.#wanted.watchesOnly && { watchedOnly: true }),
@@ -296,7 +298,9 @@ export class BackupRunner {
         this.#announced.show({ detail: news.running!.progress });
       }
       if (failures.get(this.#task())?.count === 0) failures.delete(this.#task());
-    } else if ('event' in news) this.#tell(news.event);
+    } else if ('marks' in news)
+      this.#marks = { ...news.marks, until: news.marks.until ?? this.#marks?.until ?? null };
+    else if ('event' in news) this.#tell(news.event);
     else if ('check' in news) this.#options.noteCheck(news.check);
     else if ('waiting' in news)
       failures.set(news.waiting, {
@@ -352,7 +356,7 @@ export class BackupRunner {
   /** Ends the process, and forgets what it has said. */
   async #forget(): Promise<void> {
     const child = this.#child;
-    this.#child = this.#known = this.#running = null;
+    this.#child = this.#known = this.#running = this.#marks = null;
     this.#failures.clear();
     this.#isSuperseded = false;
     child?.ending.abort();

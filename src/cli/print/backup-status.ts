@@ -1,7 +1,7 @@
 /** Formats the state of a group's backups for `pgorbit status`. */
 import { formatBytes, formatMs, formatTime } from '../../common/units.ts';
 import type { GroupStatus } from '../../model/api.ts';
-import type { BackupStatus, BackupTask } from '../../model/backups.ts';
+import type { BackupStatus, BackupTask, MarksStatus } from '../../model/backups.ts';
 import { restorability } from '../../model/restorable.ts';
 import type { Style } from './style.ts';
 
@@ -27,6 +27,21 @@ const formatAge = (ms: number): string =>
         .replace(/^0 ms$/, 'a moment')
         .replace('.0 s', ' s')
     : `${Math.floor(ms / DAY_MS)} days`;
+
+/** The archivers record how far they have come every 15 s, and may upload once a minute. */
+const GROWS_MS = 120_000;
+
+function describeMarks({ from, until, problem }: MarksStatus, style: Style): (string | false)[] {
+  const hasStopped = until !== null && Date.now() - Date.parse(until) > GROWS_MS;
+  return [
+    from === null || until === null || until < from
+      ? 'only the moments of the backups, until a backup is followed by archived marks'
+      : `from ${timeOf(from)} to ${timeOf(until)}`,
+    problem !== null
+      ? style.yellow(`no further moment can be marked: ${problem}`)
+      : hasStopped && style.yellow('this does not grow, because an archive is behind'),
+  ];
+}
 
 export function renderSchedule(
   { sharding, archive }: Pick<GroupStatus, 'sharding' | 'archive'>,
@@ -59,6 +74,7 @@ export function renderSchedule(
     parts.some(Boolean) ? `  ${title}: ${parts.filter(Boolean).join('; ')}\n` : '';
   return [
     line('Backups', backups),
+    status.marks === undefined ? '' : line('Restorable', describeMarks(status.marks, style)),
     line('Test restore', tests),
     line('Running', [
       running !== null && `${RUNNING[running.task]}, since ${timeOf(running.startedAt)}`,

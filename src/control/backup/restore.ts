@@ -124,7 +124,7 @@ export async function restoreInto(
 ): Promise<Outcome> {
   const { home, progress, signal } = control;
   const { cluster } = given.spec;
-  const parts = chosen.flatMap((one) => one.parts.map((part) => ({ ...part, target: one.target })));
+  const parts = chosen.flatMap((one) => one.parts.map((part) => ({ target: one.target, ...part })));
   const { info } = parts[0]!;
   const waiting: Waiting = { signal, onWait: (why) => progress.detail(why) };
   const twinsOf = ({ info: { group } }: StoredBackup): SystemFolder[] =>

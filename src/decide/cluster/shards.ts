@@ -1,4 +1,5 @@
 /** Adds datanodes and coordinators to the manifest of a sharded cluster, and removes them. Pure. */
+import { repositoryAt } from '../../contract/repositories.ts';
 import { setEntry, writtenAt } from '../../manifest/edit.ts';
 import { coordinatorsOf } from '../../manifest/routers.ts';
 import type { ClusterSpec, GroupSpec, ShardingSettings } from '../../model/spec.ts';
@@ -28,6 +29,10 @@ export function chooseGtm(spec: ClusterSpec, wanted: string | undefined): Gtm {
     });
   return spec.groups[chooseGroup(names, wanted)] as Gtm;
 }
+
+/** The datanodes of a gtm that do not archive their WAL to this repository. */
+export const unarchivedDatanodes = ({ groups }: ClusterSpec, gtm: string, to: string): string[] =>
+  groups[gtm]!.sharding!.datanodes.filter((name) => repositoryAt(groups[name], to) === undefined);
 
 /** Returns the gtms of `after` that gain or lose datanodes. */
 export function datanodeChanges(

@@ -4,7 +4,7 @@ import type { RepositorySpec, SecretsDocument } from '../../model/spec.ts';
 import type { ErrorReport } from '../../system/errors.ts';
 import type { Calls } from '../../common/api/calls.ts';
 import type { DueBackup } from '../../decide/cluster/backups.ts';
-import type { BackupStatus, BackupSurvey, BackupTask } from '../../model/backups.ts';
+import type { BackupStatus, BackupSurvey, BackupTask, MarksStatus } from '../../model/backups.ts';
 import type { PageCheck } from '../../model/report.ts';
 import type { EventDraft } from '../../system/event.ts';
 
@@ -62,6 +62,7 @@ export interface ScheduleOrders extends KnownCluster {
 export type ScheduleNews =
   /** `exposedSince`: since when no backup leads to the present. */
   | { survey: BackupSurvey; due: DueBackup | null; exposedSince: number | null; looks: number }
+  | { marks: MarksStatus }
   | { running: BackupStatus['running'] }
   | { ended: BackupTask; error: ErrorReport | null }
   /** Another process holds a lock. That is no failure. */

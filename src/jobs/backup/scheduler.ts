@@ -4,7 +4,7 @@
  * failure, and after each backup or test restore, so that their memory is released.
  */
 import type { ScheduleNews, ScheduleOrders } from './messages.ts';
-import { readCoverage, type Coverage } from '../../backup/coverage.ts';
+import { continuedAmong, readCoverage, type Coverage } from '../../backup/coverage.ts';
 import { reviewDamagedSegments } from '../../backup/damaged-wal.ts';
 import { ifDamaged } from '../../backup/info.ts';
 import { OfAnotherCluster, readOwner } from '../../backup/owner.ts';
@@ -12,7 +12,11 @@ import { pruneBackups } from '../../backup/remove.ts';
 import { SystemFolder } from '../../backup/repository.ts';
 import type { Store } from '../../backup/store.ts';
 import { relativesOf } from '../../backup/succession.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
+import { repositoryAt } from '../../contract/repositories.ts';
+import { unarchivedDatanodes } from '../../decide/cluster/shards.ts';
 import {
+  awaitsArchiver,
   chooseJob,
   firstBackup,
   nextBackup,
@@ -20,13 +24,15 @@ import {
   type DueBackup,
   type Job,
 } from '../../decide/cluster/backups.ts';
-import type { BackupStatus, BackupTask } from '../../model/backups.ts';
+import type { ArchiveStatus } from '../../model/api.ts';
+import type { BackupStatus, BackupTask, MarksStatus } from '../../model/backups.ts';
 import { hasCode, PgorbitError, toReport } from '../../system/errors.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { Bell } from '../../system/lifecycle.ts';
 import type { Control } from '../../common/control.ts';
 import { formatBytes, formatMs } from '../../common/units.ts';
 import { repositoryOf } from '../repository.ts';
+import { Marker } from './marker.ts';
 import { takeScheduled } from './scheduled-backup.ts';
 import type { StoredOptions } from '../stored.ts';
 import { failureOf, lastTest, testRestore } from '../restore/test-restore.ts';
@@ -57,9 +63,13 @@ export class Scheduler {
     looks: number;
     until: number;
     coverage: Coverage;
+    /** The backups that the marks of a sharded cluster continue; null if it has no marks. */
+    continued: BackupInfo[] | null;
     former: SystemFolder[];
   } | null = null;
   #pruneAt = 0;
+  #marker: Marker | null = null;
+  #marks: MarksStatus = { from: null, until: null, problem: null };
   #exposedSince: number | null;
 
   /** @param orders returns the newest orders of the agent */
@@ -89,13 +99,21 @@ export class Scheduler {
   async run(): Promise<void> {
     const control = this.#control;
     const { document, group, systemIdentifier } = this.#orders();
+    const ended = new AbortController();
+    let marking: Promise<void> | undefined;
     try {
       const store = await this.#open();
       const system = SystemFolder.of(store, document.spec.cluster, group, systemIdentifier);
       this.#system = system;
       const pause = store.local('.') === null ? LOOK_MS.bucket : LOOK_MS.folder;
       while (!control.signal.aborted) {
-        const { job, due } = await this.#look(system, await this.#barred(system));
+        const barred = await this.#barred(system);
+        if (this.#wantsMarks && !barred.includes('prune'))
+          marking ??= (this.#marker = new Marker(control, this.#orders, system)).run(
+            ended.signal,
+            (news) => this.#showMarks(news),
+          );
+        const { job, due } = await this.#look(system, barred);
         if (job !== null && (await this.#attempt(system, job))) return;
         const untilDue = (due?.at ?? Infinity) - Date.now();
         if (job !== 'prune' || this.#pruneAt < Date.now())
@@ -103,7 +121,35 @@ export class Scheduler {
       }
     } catch (error) {
       if (!control.signal.aborted) this.#tell({ ended: this.#task, error: toReport(error) });
+    } finally {
+      ended.abort();
+      await marking;
     }
+  }
+
+  get #wantsMarks(): boolean {
+    const { document, group } = this.#orders();
+    const { sharding, backup } = document.spec.groups[group]!;
+    return sharding !== undefined && backup !== undefined;
+  }
+
+  /** The archivers of the datanodes by name, unless the cluster can have no marks. */
+  get #datanodes(): Map<string, ArchiveStatus | undefined> | null {
+    const { document, group, repository, status } = this.#orders();
+    const { to } = repository.archive;
+    if (!this.#wantsMarks || unarchivedDatanodes(document.spec, group, to).length > 0) return null;
+    const archiverOf = (name: string): ArchiveStatus | undefined =>
+      repositoryAt(
+        status.groups.find((one) => one.name === name),
+        to,
+      )?.archive;
+    return new Map(
+      document.spec.groups[group]!.sharding!.datanodes.map((name) => [name, archiverOf(name)]),
+    );
+  }
+
+  #showMarks(news: Partial<MarksStatus>): void {
+    this.#tell({ marks: (this.#marks = { ...this.#marks, ...news }) });
   }
 
   /** Waits for a repository that the archiver has yet to create. That one tells if it can't. */
@@ -138,7 +184,10 @@ export class Scheduler {
     if (owner !== null && owner.clusterId !== clusterId)
       throw new OfAnotherCluster(system, owner.successor);
     const isAdmitted = owner !== null || archiver.error?.code === 'volume-full';
-    return isAdmitted ? [] : ['backup', 'test', 'prune'];
+    if (!isAdmitted) return ['backup', 'test', 'prune'];
+    // The WAL after a backup would be missing.
+    const archivers = [...(this.#datanodes?.values() ?? [])];
+    return archivers.some((one) => one === undefined || awaitsArchiver(one)) ? ['backup'] : [];
   }
 
   #look(system: SystemFolder, except: Job[] = []): Promise<Next> {
@@ -150,8 +199,10 @@ export class Scheduler {
   async #survey(system: SystemFolder, except: Job[]): Promise<Next> {
     const { looks, suspects, document, group, repository, archiver } = this.#orders();
     const settings = repository.backup;
+    const datanodes = this.#datanodes;
     const key = JSON.stringify([
       await system.labels(),
+      [...(datanodes ?? [])].map(([name, one]) => [name, one?.state, one?.timeline, one?.gap]),
       [archiver.state, archiver.timeline, archiver.gap, settings.keep, settings.timezone],
     ]);
     if (this.#known?.key !== key) this.#pruneAt = 0;
@@ -161,19 +212,24 @@ export class Scheduler {
         document.spec.groups[group]!.sharding !== undefined,
         await reviewDamagedSegments(system, suspects),
       );
-      const mayMend = coverage.isUnsettled || coverage.current.length === 0;
+      const continued =
+        datanodes && (await continuedAmong(system, coverage.usable, [...datanodes.keys()]));
+      if (this.#wantsMarks) this.#showMarks({ from: continued?.[0]?.stoppedAt ?? null });
+      this.#marker?.markSoon();
+      const mayMend = coverage.isUnsettled || (continued ?? coverage.current).length === 0;
       const until = Date.now() + (mayMend ? LOOK_MS.bucket : REVIEW_MS);
-      this.#known = { key, looks, until, coverage, former: await relativesOf(system) };
+      this.#known = { key, looks, until, coverage, continued, former: await relativesOf(system) };
     }
     const { usable, current } = this.#known.coverage;
     const test = await lastTest(system).catch(ifDamaged(null));
     const now = Date.now();
     const taken = usable.map(({ kind, startedAt }) => ({ kind, startedAt: Date.parse(startedAt) }));
-    this.#exposedSince = current.length > 0 ? null : (this.#exposedSince ?? now);
+    const { continued } = this.#known;
+    this.#exposedSince = (continued ?? current).length > 0 ? null : (this.#exposedSince ?? now);
     const since = this.#exposedSince;
     // Only one is taken, even if it does not lead to the present.
-    const isOwed =
-      this.#orders().needsBackup && since !== null && !taken.some((one) => one.startedAt >= since);
+    const needsBackup = this.#orders().needsBackup || (continued !== null && usable.length > 0);
+    const isOwed = needsBackup && since !== null && !taken.some((one) => one.startedAt >= since);
     const due = nextBackup(settings, taken, since, now) ?? (isOwed ? firstBackup(since) : null);
     const testAt = nextTest(settings, taken, test && Date.parse(test.startedAt), now);
     const last = current.at(-1) ?? usable.at(-1);

@@ -18,9 +18,10 @@ import { chainOf } from '../../backup/verify.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
 import type { Control } from '../../common/control.ts';
-import { findSharded } from './sharded.ts';
+import type { Part } from './marked.ts';
+import { chooseSharded, findSharded } from './sharded.ts';
 import { formatMs, formatTime } from '../../common/units.ts';
-import { type Selected, type StoredBackup, type StoredOptions, openSelected } from '../stored.ts';
+import { type Selected, type StoredOptions, openSelected } from '../stored.ts';
 import { shardedRefusal } from '../../decide/cluster/undo.ts';
 import type { Mistake } from '../../model/mistake.ts';
 import { aimOf, inFirstRepository, requireReach } from './choose-repository.ts';
@@ -32,7 +33,7 @@ import type { NamedRepository } from '../../model/restore.ts';
 export interface Wanted {
   /** The label of a backup, or `latest`. */
   backup: string;
-  /** The target. Default: `latest`. */
+  /** The target. Default: `latest`, but for a sharded cluster the moment of the backup. */
   to?: string | undefined;
   timeline?: number | undefined;
   /** In place of the last two: the ID of a mistake. */
@@ -41,7 +42,8 @@ export interface Wanted {
 
 export interface Chosen {
   /** The backup of one group; for a sharded cluster, the gtm's backup and then the datanodes'. */
-  parts: StoredBackup[];
+  parts: Part[];
+  /** A part may have its own, which is then the position of this time in its WAL. */
   target: Target;
   /** The one that `before` has named. */
   mistake?: Mistake;
@@ -83,15 +85,21 @@ export const chooseLatest = async (
   options: StoredOptions,
   backup: string,
 ): Promise<Chosen> =>
-  chooseThere(control, await openSelected(control, options), { backup }, { kind: 'latest' });
+  chooseThere(
+    control,
+    await openSelected(control, options),
+    { backup, to: 'latest' },
+    { kind: 'latest' },
+  );
 
 /** @param plain the target, unless it may be the name of a restore point */
 async function chooseThere(
   control: Control,
   { store, whose }: Selected,
-  { backup, to = 'latest', timeline, before }: Wanted,
+  wanted: Wanted,
   plain: Target | null,
 ): Promise<Chosen> {
+  const { backup, to = 'latest', timeline, before } = wanted;
   const parts = await findSharded(control, store, whose, backup);
   if (before !== undefined) {
     if (parts !== null) throw shardedRefusal();
@@ -103,16 +111,8 @@ async function chooseThere(
     return { parts: [{ system, info }], target, mistake };
   }
   if (parts !== null) {
-    const target = plain ?? parseTarget(to, timeline);
-    if (target.kind !== 'latest' && target.kind !== 'end')
-      throw new PgorbitError(
-        'usage',
-        'a sharded cluster can be restored only to the moment of a backup',
-        { hint: 'leave out --at; with --group, a single group is restored to any moment' },
-      );
-    // A backup that is named has all its WAL.
-    if (backup === 'latest') for (const { system } of parts) await targetIn(system, backup, target);
-    return { parts, target: { kind: 'name', name: parts[0]!.info.sharded!.point } };
+    const target = wanted.to === undefined ? null : (plain ?? parseTarget(to, timeline));
+    return chooseSharded(control, parts, backup !== 'latest', target);
   }
   const target =
     plain ??

@@ -90,7 +90,7 @@ export async function testRestore(control: Control, options: TestOptions): Promi
       // The gtm has none of the rows.
       const isGtm = chosen.parts.length > 1 && part.info === info;
       const own = { ...options, ...(isGtm && { checks: [] }) };
-      parts.push({ ...part, record: await test(control, copy, { ...part, target, engine }, own) });
+      parts.push({ ...part, record: await test(control, copy, { target, ...part, engine }, own) });
     }
   } finally {
     control.progress.step('remove the copy');

@@ -90,6 +90,8 @@ create table if not exists pg_catalog.pgxc_transaction (
 create or replace view pg_catalog.pgxc_recovered_xacts as
   select * from pg_catalog.pgxc_transaction where recovered is not null;
 create table if not exists pg_catalog.pgxc_barrier ();
+-- A mark locks this to hold decisions back. A lock on pgxc_transaction would have to wait for VACUUM.
+create table if not exists pg_catalog.pgxc_decision_lock ();
 create table if not exists pg_catalog.pgxc_map as select 0::int8 as version;
 create table if not exists pg_catalog.pgxc_last_move as select 0::int8 as version, '{}'::oid[] as tables;
 do $$ begin
@@ -123,6 +125,7 @@ end $$;
 create or replace function pg_catalog.pgxc_commit(secret text) returns void
 language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 begin
+  lock pg_catalog.pgxc_decision_lock in row share mode;
   insert into pg_catalog.pgxc_transaction values (${GID}, session_user, true);
   -- The decision has to be durable, whatever the session has set.
   if current_setting('synchronous_commit') <> 'on' then

@@ -77,7 +77,7 @@ export async function forgetOutcomes(gtm: Connect, datanodes: readonly Connect[]
   for (const name of (await databasesOf(gtm)).filter((one) => one !== 'template1'))
     await within(gtm(name), (sql) =>
       sql.query(
-        `delete from pg_catalog.pgxc_transaction where decided < now() - interval '${KEPT}' and gid <> all ($1)`,
+        `delete from pg_catalog.pgxc_transaction where coalesce(recovered, decided) < now() - interval '${KEPT}' and gid <> all ($1)`,
         [waiting],
       ),
     );

@@ -39,7 +39,7 @@ export const t = texts({
     howToChoose: (zone: string) =>
       `Click or drag on a bar, or use the arrow keys. Times are ${zone}.`,
     onlyBackups: (zone: string) =>
-      `A sharded cluster is restored to the moment of a backup. Times are ${zone}.`,
+      `For a sharded cluster, only the backups are shown here; pgorbit restore --at also takes a time. Times are ${zone}.`,
     days: 'Moment among all backups',
     minutes: 'Moment within 40 minutes',
     commits: (top: string) => `Writing commits per second, up to ${top}`,
@@ -228,7 +228,8 @@ export const t = texts({
 
     restore: '恢复到时间点',
     howToChoose: (zone) => `在时间条上点击、拖动，或使用方向键。时区为 ${zone}。`,
-    onlyBackups: (zone) => `分片集群只能恢复到某次备份的时刻。时区为 ${zone}。`,
+    onlyBackups: (zone) =>
+      `对于分片集群，这里只显示各次备份；pgorbit restore --at 也可以指定时间。时区为 ${zone}。`,
     days: '在全部备份范围内选择时间点',
     minutes: '在 40 分钟内选择时间点',
     commits: (top) => `每秒写事务数，最高 ${top}`,

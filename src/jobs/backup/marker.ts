@@ -1,0 +1,140 @@
+/** Marks consistent moments of a sharded cluster in one repository, beside the scheduler's work. */
+import { readComplete } from '../../backup/archive/complete.ts';
+import { MarkWriter } from '../../backup/marks.ts';
+import { SystemFolder } from '../../backup/repository.ts';
+import { reachShards } from '../../common/client/shards.ts';
+import type { Control } from '../../common/control.ts';
+import { unarchivedDatanodes } from '../../decide/cluster/shards.ts';
+import type { MarksStatus } from '../../model/backups.ts';
+import { activityOf, markMoment, type MarkedNode, type Moment } from '../../sharding/index.ts';
+import { toReport } from '../../system/errors.ts';
+import { sleep } from '../../system/lifecycle.ts';
+import type { ScheduleOrders } from './messages.ts';
+import { stateOf } from './state.ts';
+
+const EVERY_MS = 4_000;
+const RETRY_MS = 1_000;
+/** An idle cluster gets a mark this often, because one from before a backup can't be used with it. */
+const IDLE_MS = 300_000;
+/** An attempt fails now and then, for example in a failover. */
+const PROBLEM_MS = 30_000;
+/** The archivers record this often how far they have come. */
+const ARCHIVED_MS = 15_000;
+
+export type MarkerNews = Omit<MarksStatus, 'from'>;
+
+export class Marker {
+  readonly #control: Control;
+  readonly #orders: () => ScheduleOrders;
+  readonly #system: SystemFolder;
+  readonly #writer: MarkWriter;
+  #nodes: { primaries: string; list: MarkedNode[] } | null = null;
+  /** `due` is a time of performance.now(). */
+  #last: { moment: Moment; due: number } | null = null;
+  /** Every commit before this time is in a mark. */
+  #markedUntil = 0;
+
+  constructor(control: Control, orders: () => ScheduleOrders, system: SystemFolder) {
+    this.#control = control;
+    this.#orders = orders;
+    this.#system = system;
+    this.#writer = new MarkWriter(system);
+  }
+
+  /** To be called when a backup has ended. */
+  markSoon(): void {
+    if (this.#last !== null) this.#last.due = 0;
+  }
+
+  /** Runs until the signal aborts, and never fails. */
+  async run(signal: AbortSignal, tell: (news: MarkerNews) => void): Promise<void> {
+    // A commit that waits in a former primary would never end.
+    const watch = setInterval(() => this.#closeIfOutdated(), RETRY_MS);
+    signal.addEventListener('abort', () => this.#close());
+    let [succeeded, told] = [performance.now(), -Infinity];
+    let problem: string | null = null;
+    while (!signal.aborted) {
+      const failure = await this.#mark().then(
+        () => null,
+        (error: unknown) => toReport(error).message,
+      );
+      const now = performance.now();
+      if (failure === null) succeeded = now;
+      const next: string | null = now - succeeded > PROBLEM_MS ? failure : null;
+      if (next !== problem || now - told > ARCHIVED_MS) {
+        const until = await this.#restorableUntil().catch(() => null);
+        tell({ until, problem: (problem = next) });
+        if (until !== null) told = now;
+      }
+      await sleep(failure === null ? EVERY_MS : RETRY_MS, signal);
+    }
+    clearInterval(watch);
+    this.#close();
+  }
+
+  async #mark(): Promise<void> {
+    const { document, group, repository } = this.#orders();
+    const [unarchived] = unarchivedDatanodes(document.spec, group, repository.archive.to);
+    if (unarchived !== undefined)
+      throw new Error(
+        `${unarchived} does not archive its WAL here: give it a member on one of the \`hosts\` of \`archive\`, and run \`pgorbit up\``,
+      );
+    const nodes = await this.#connect();
+    const began = Date.now();
+    const isIdle = (await activityOf(nodes)) === this.#last?.moment.activity;
+    if (!isIdle || performance.now() >= this.#last!.due) {
+      const moment = await markMoment(nodes, document.spec.groups[group]!.sharding!.engine);
+      await this.#writer.add({ at: moment.at, groups: moment.groups });
+      this.#last = { moment, due: performance.now() + IDLE_MS };
+    }
+    this.#markedUntil = began;
+  }
+
+  /** Null if an archive does not say how far it is complete. */
+  async #restorableUntil(): Promise<string | null> {
+    if (this.#last === null) return null;
+    const times = [this.#markedUntil];
+    for (const [group, { systemIdentifier }] of Object.entries(this.#last.moment.groups)) {
+      const { store } = this.#system;
+      const folder = SystemFolder.of(store, this.#orders().cluster, group, systemIdentifier);
+      times.push((await readComplete(folder))?.at ?? 0);
+    }
+    return times.includes(0) ? null : new Date(Math.min(...times)).toISOString();
+  }
+
+  get #groups(): string[] {
+    const { document, group } = this.#orders();
+    return [group, ...document.spec.groups[group]!.sharding!.datanodes];
+  }
+
+  get #primaries(): string {
+    const { status, secrets } = this.#orders();
+    const of = (name: string): unknown => {
+      const group = status.groups.find((one) => one.name === name);
+      return [name, group?.term, group?.members.find((one) => one.name === group.primary)?.pid];
+    };
+    return JSON.stringify([secrets.agent, this.#groups.map(of)]);
+  }
+
+  async #connect(): Promise<MarkedNode[]> {
+    this.#closeIfOutdated();
+    if (this.#nodes !== null) return this.#nodes.list;
+    const primaries = this.#primaries;
+    const servers = await reachShards(this.#control, stateOf(this.#orders));
+    const list = this.#groups.map((name) => {
+      const connect = servers.primary(name);
+      return { name, connect, sql: connect('postgres') };
+    });
+    this.#nodes = { primaries, list };
+    return list;
+  }
+
+  #closeIfOutdated(): void {
+    if (this.#nodes?.primaries !== this.#primaries) this.#close();
+  }
+
+  #close(): void {
+    for (const { sql } of this.#nodes?.list ?? []) void sql.close().catch(() => undefined);
+    this.#nodes = null;
+  }
+}

@@ -1,0 +1,201 @@
+/**
+ * Finds a position in the WAL of each node, such that a restore to all of them has every transaction
+ * on all its datanodes or on none. docs/architecture/sharding.md has the argument.
+ */
+import { MARK_AS_OWN } from '../../engine/own-transaction.ts';
+import type { Sql } from '../../engine/sql.ts';
+import { allEnded } from '../../system/all-ended.ts';
+import { areListed, type Connect } from '../catalog/servers.ts';
+
+export interface MarkedNode {
+  name: string;
+  /** A session in the primary's database `postgres`, which stays open between marks. */
+  sql: Sql;
+  connect: Connect;
+}
+
+export interface Moment {
+  /** Milliseconds since 1970 by the gtm's clock, after all positions were read. */
+  at: number;
+  groups: Record<string, { systemIdentifier: string; timeline: number; lsn: string }>;
+  /** What activityOf() returns for as long as no further transaction ends. */
+  activity: string;
+}
+
+/** The servers themselves end the wait of commits within 100 ms, also if this process stalls. */
+const BEGIN = `begin; set local lock_timeout = '40ms'; set local idle_in_transaction_session_timeout = '55ms'`;
+/** A commit may wait for voters. A second one beside it would only take another connection. */
+const COMMIT = { timeoutMs: 3_600_000 };
+
+/** The table whose lock holds the decisions of a database back; null if it can have none. */
+const DECISIONS = {
+  postgres: `select (select case when prosrc ~ 'pgxc_decision_lock' then 'pgxc_decision_lock' else 'pgxc_transaction' end
+    from pg_proc where oid = to_regprocedure('pg_catalog.pgxc_commit(text)')) as name`,
+  citus: `select to_regclass('pg_catalog.pg_dist_transaction')::text as name`,
+};
+const LOGINS = `select datname::text as name, pg_stat_get_db_sessions(oid)::text as count from pg_database order by 1`;
+const IN_USE = `select distinct datname::text as name from pg_stat_activity
+  where backend_type = 'client backend' and datname is not null`;
+const DEFINING = `select from pg_locks where relation = 'pg_catalog.pgxc_datanode'::regclass and mode = 'RowShareLock'`;
+const SNAPSHOT = 'select pg_current_snapshot()::text as snapshot';
+
+const positionQuery = (listed: string): string => `
+${SNAPSHOT}, lsn::text, pg_walfile_name(lsn) as segment, pg_backend_pid() as pid,
+  ceil(extract(epoch from clock_timestamp()) * 1000)::float8 as at, ${listed}::text[] as listed,
+  (select md5(string_agg(datname, ',' order by datname)) from pg_database) as databases
+from pg_current_wal_insert_lsn() as lsn`;
+
+interface Position {
+  snapshot: string;
+  lsn: string;
+  segment: string;
+  pid: number;
+  at: number;
+  listed: string[];
+  databases: string;
+}
+
+const rowOf = async <T extends object>(sql: Sql, query: string): Promise<T> =>
+  (await sql.query<T>(query))[0]!;
+
+/** The part of a snapshot that changes whenever a transaction ends. */
+const withoutXmin = (snapshot: string): string => snapshot.replace(/^\d+:/, '');
+
+/** Throws unless all nodes answer. */
+export async function activityOf(nodes: readonly MarkedNode[]): Promise<string> {
+  const rows = await allEnded(nodes.map(({ sql }) => rowOf<{ snapshot: string }>(sql, SNAPSHOT)));
+  return rows.map(({ snapshot }) => withoutXmin(snapshot)).join(' ');
+}
+
+/** The locks on the decisions of one server. Only a database with a client can decide anything. */
+class DecisionLocks {
+  readonly #node: MarkedNode;
+  readonly #query: string;
+  readonly #open = new Map<string, { sql: Sql; table: string | null }>();
+  #logins = '';
+
+  constructor(node: MarkedNode, engine: keyof typeof DECISIONS) {
+    this.#node = node;
+    this.#query = DECISIONS[engine];
+  }
+
+  async connect(): Promise<void> {
+    const { sql, connect } = this.#node;
+    const logins = await sql.query<{ name: string }>(LOGINS);
+    for (const { name } of await sql.query<{ name: string }>(IN_USE))
+      this.#open.set(name, { sql: connect(name), table: null });
+    this.#logins = this.#ofOthers(logins);
+    await this.#each(async (one) => (one.table = await this.#tableIn(one.sql)));
+  }
+
+  take(): Promise<unknown> {
+    return this.#each(
+      ({ sql, table }) =>
+        table && sql.query(`${BEGIN}; lock pg_catalog.${table} in exclusive mode`),
+    );
+  }
+
+  /** A savepoint fails in a session that has been opened again, and so has lost its lock. */
+  release(): Promise<unknown> {
+    return this.#each(({ sql, table }) => table && sql.query('savepoint held; rollback'));
+  }
+
+  /** A session that has come and gone is counted before it disappears from pg_stat_activity. */
+  async requireComplete(): Promise<void> {
+    const { sql, name: node } = this.#node;
+    const inUse = await sql.query<{ name: string }>(IN_USE);
+    const tables = await this.#each(async (one) => one.table === (await this.#tableIn(one.sql)));
+    const isComplete =
+      !tables.includes(false) &&
+      inUse.every(({ name }) => this.#open.has(name)) &&
+      this.#logins === this.#ofOthers(await sql.query(LOGINS));
+    if (!isComplete) throw new Error(`another database of ${node} has come into use meanwhile`);
+  }
+
+  close(): Promise<unknown> {
+    return this.#each(({ sql }) => sql.close());
+  }
+
+  async #tableIn(sql: Sql): Promise<string | null> {
+    return (await rowOf<{ name: string | null }>(sql, this.#query)).name;
+  }
+
+  #ofOthers(logins: readonly { name: string }[]): string {
+    return JSON.stringify(logins.filter(({ name }) => !this.#open.has(name)));
+  }
+
+  #each<T>(work: (one: { sql: Sql; table: string | null }) => T): Promise<Awaited<T>[]> {
+    return allEnded([...this.#open.values()].map(async (one) => await work(one)));
+  }
+}
+
+/**
+ * @param nodes the gtm, and then all datanodes
+ * @throws if the moment is of no use, with the reason
+ */
+export async function markMoment(
+  nodes: readonly MarkedNode[],
+  engine: keyof typeof DECISIONS,
+): Promise<Moment> {
+  const positions = await readPositions(nodes, engine);
+  const ends = await allEnded(nodes.map((node, i) => makeDurable(node, positions[i]!)));
+  const groups = nodes.map(({ name }, i) => {
+    const { lsn, segment } = positions[i]!;
+    const timeline = Number.parseInt(segment.slice(0, 8), 16);
+    return [name, { systemIdentifier: ends[i]!.systemIdentifier, timeline, lsn }] as const;
+  });
+  // The next snapshot lacks nothing but this mark's own transaction, if no other has begun before it.
+  const activity = positions.map(({ snapshot }, i) => {
+    const [xmax, running] = withoutXmin(snapshot).split(':');
+    return ends[i]!.xid === xmax ? `${BigInt(xmax) + 1n}:${running}` : 'unknown';
+  });
+  return { at: positions[0]!.at, groups: Object.fromEntries(groups), activity: activity.join(' ') };
+}
+
+async function readPositions(
+  nodes: readonly MarkedNode[],
+  engine: keyof typeof DECISIONS,
+): Promise<Position[]> {
+  const [gtm, ...datanodes] = nodes as [MarkedNode, ...MarkedNode[]];
+  const locks = (engine === 'citus' ? nodes : [gtm]).map((one) => new DecisionLocks(one, engine));
+  const isDefining = async (): Promise<boolean> => (await gtm.sql.query(DEFINING)).length > 0;
+  try {
+    await allEnded(locks.map((one) => one.connect()));
+    const wasDefining = await isDefining();
+    await allEnded(locks.map((one) => one.take()));
+    const others = await Promise.all(
+      datanodes.map(({ sql }) => rowOf<Position>(sql, positionQuery("'{}'"))),
+    );
+    const own = await rowOf<Position>(gtm.sql, positionQuery('array(table pgxc_datanode)'));
+    await allEnded(locks.map((one) => one.release()));
+    await allEnded(locks.map((one) => one.requireComplete()));
+    const names = datanodes.map(({ name }) => name);
+    if (!areListed(names, own.listed)) throw new Error('a datanode is being added or removed');
+    const differ = others.some(({ databases }) => databases !== own.databases);
+    if (differ && (wasDefining || (await isDefining())))
+      throw new Error('a database is being created or dropped');
+    return [own, ...others];
+  } finally {
+    await allEnded(locks.map((one) => one.close()));
+  }
+}
+
+/**
+ * The commit flushes the WAL up to the position. It also proves that the server had no successor
+ * then, because there are never two writers.
+ */
+async function makeDurable(
+  { name, sql }: MarkedNode,
+  position: Position,
+): Promise<{ xid: string; systemIdentifier: string }> {
+  // The server would log each restore point.
+  await sql.query('set synchronous_commit = on; set log_min_messages = fatal');
+  const [end] = await sql.query<{ xid: string; pid: number; systemIdentifier: string }>(
+    `select (${MARK_AS_OWN}), pg_current_xact_id()::text as xid, pg_backend_pid() as pid,
+      system_identifier::text as "systemIdentifier" from pg_control_system()`,
+    [],
+    COMMIT,
+  );
+  if (end!.pid !== position.pid) throw new Error(`the connection to ${name} was lost`);
+  return end!;
+}
