@@ -102,7 +102,7 @@ export async function checkRestorable(
 const SKEW_MS = 600_000;
 
 /** A wrong time zone would otherwise show only after all WAL was replayed. */
-async function refuseFuture(system: SystemFolder, target: Target): Promise<void> {
+export async function refuseFuture(system: SystemFolder, target: Target): Promise<void> {
   if (target.kind !== 'time' || target.ms < Date.now() + SKEW_MS) return;
   const complete = await readComplete(system);
   if (complete !== null && target.ms > complete.at + SKEW_MS)

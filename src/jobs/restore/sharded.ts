@@ -5,6 +5,7 @@
 import { SystemFolder, systemsOf, type Whose } from '../../backup/repository.ts';
 import { hasMarks } from '../../backup/marks.ts';
 import { targetIn } from '../../backup/restore/locate.ts';
+import { refuseFuture } from '../../backup/restore/restore.ts';
 import { describeTarget, parseTarget, type Target } from '../../backup/restore/target.ts';
 import type { Store } from '../../backup/store.ts';
 import { chooseInSuccession } from '../../backup/succession.ts';
@@ -78,8 +79,6 @@ export async function findSharded(
   return [gtm, ...gtm.info.sharded!.datanodes.map(partOf)];
 }
 
-/** The server's clock may be this far ahead of this machine's. */
-const SKEW_MS = 600_000;
 /** The WAL of the newest marks may still be on its way. */
 const ARCHIVING_MS = 30_000;
 
@@ -98,10 +97,7 @@ export async function chooseSharded(
   const [gtm] = parts;
   const ofBackup = { parts, target: { kind: 'name', name: gtm.info.sharded!.point } as const };
   if (target?.kind === 'time' && target.timeline === undefined && (await hasMarks(gtm.system))) {
-    if (target.ms > Date.now() + SKEW_MS)
-      throw new PgorbitError('target-unreachable', `${describeTarget(target)} is in the future`, {
-        hint: 'check its time zone, or restore to latest',
-      });
+    await refuseFuture(gtm.system, target);
     let search = await findMark(parts, isNamed, target);
     if (search.skipped !== null) {
       progress.step('wait for the latest WAL');

@@ -233,32 +233,21 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect(await run("select count(*), nextval('s') from t where id = 20")).toEqual(['1|101']);
   });
 
-  it('COPY with a new default', async () => {
+  it.each([
+    ["alter v set default nextval('s')", '13|4'],
+    ['distribute by hash (id)', '13|0'],
+  ])('COPY behind ALTER TABLE %s', async (change, counts) => {
     await run(`${TABLE}; create sequence s start 100`);
     const other = await RawSession.open(cluster.shards.port, { password: 'secret' });
     onTestFinished(() => other.end());
-    await run("begin; alter table t alter v set default nextval('s')");
+    await run(`begin; alter table t ${change}`);
     other.send(query('copy t (id) from stdin'));
     await untilWaiting(1);
     await run('commit');
     await other.read(1, 'G');
     other.send(message('d', Buffer.from('20\n21\n22\n23\n')), copyDone());
     expect(await other.read()).toBe('COPY_4 [I]');
-    expect(await run('select count(distinct v) from t')).toEqual(['4']);
-  });
-
-  it('COPY behind a DISTRIBUTE BY that changes nothing', async () => {
-    await run(TABLE);
-    const other = await RawSession.open(cluster.shards.port, { password: 'secret' });
-    onTestFinished(() => other.end());
-    await run('begin; alter table t distribute by hash (id)');
-    other.send(query('copy t (id) from stdin'));
-    await untilWaiting(1);
-    await run('commit');
-    await other.read(1, 'G');
-    other.send(message('d', Buffer.from('20\n21\n22\n23\n')), copyDone());
-    expect(await other.read()).toBe('COPY_4 [I]');
-    expect(await run('select count(*) from t')).toEqual(['13']);
+    expect(await run('select count(*), count(distinct v) from t')).toEqual([counts]);
   });
 
   it.each(['a swap by renames', 'DROP and CREATE'] as const)(
