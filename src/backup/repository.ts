@@ -12,7 +12,7 @@
  *       sums/<segment>                         CRC-32C of each archived segment
  *       pending/<segment>                      its upload may be overtaken (archive/pending.ts)
  *       points/                                the restore points in the archived WAL (points.ts)
- *       marks/                             the consistent moments of a sharded cluster (marks.ts)
+ *       marks/                                 consistent moments of a sharded cluster (marks.ts)
  *       timelines/                             whose history each timeline is (origins.ts)
  *       complete.json                          the time up to which all commits are archived
  *       owner.json                             the cluster that may write here (owner.ts)

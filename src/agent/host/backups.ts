@@ -199,7 +199,7 @@ export class BackupRunner {
     return {
       ...survey,
       ageMs: age === null ? null : age - (age % AGE_STEP_MS),
-      ...(this.#marks && { marks: this.#marks }),
+      ...(this.#marks && !this.#wanted.watchesOnly && { marks: this.#marks }),
       running: this.#running,
       overdue: isOverdue(due, isFirstAttempt, now),
       ...(this.#wanted.watchesOnly && { watchedOnly: true }),

@@ -77,7 +77,7 @@ export class Marker {
     const [unarchived] = unarchivedDatanodes(document.spec, group, repository.archive.to);
     if (unarchived !== undefined)
       throw new Error(
-        `${unarchived} does not archive its WAL here: give it a member on one of the \`hosts\` of \`archive\`, and run \`pgorbit up\``,
+        `${unarchived} does not archive its WAL here: run \`pgorbit up\`. It must have no \`archive\` in another place, and a member on a host that may archive`,
       );
     const nodes = await this.#connect();
     const began = Date.now();
