@@ -124,6 +124,17 @@ describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000
     expect((await cluster.cli('logs', 'n1')).stdout).toContain('automatic recovery in progress');
   });
 
+  test('adds a replica while a checkpoint does not end', async () => {
+    const { cluster, ask } = await up(() => ({ replicas: 0 }));
+    const pid = Number(
+      await ask("select pid from pg_stat_activity where backend_type = 'checkpointer'"),
+    );
+    signal([pid], 'SIGSTOP');
+    await cluster.must('add', 'replica').finally(() => signal([pid], 'SIGCONT'));
+    expect(await ask('table notes', 'n2')).toBe('first');
+    expect(await healthy(cluster)).toMatchObject({ term: 1 });
+  });
+
   test('replaces the overlay of a replica whose snapshot is retired, on an image that somebody has grown', async () => {
     const { ceph, cluster, image, ask } = await up(() => ({ replicas: 1 }));
     const [snapshot] = await snapshotsOf(ceph, cluster.name);

@@ -50,7 +50,8 @@ export interface PostgresClient extends Sql {
   awaitTurn(): Promise<void>;
   /** @returns the wanted slots that had lost their WAL */
   syncSlots(wanted: readonly string[]): Promise<string[]>;
-  checkpoint(): Promise<void>;
+  /** The checkpoint goes on after the timeout, but the session does not. */
+  checkpoint(timeoutMs?: number): Promise<void>;
   /**
    * Makes the server load its configuration files. When this resolves, the server has signaled all
    * its processes, so new sessions and the next statements of this session use the new settings.
@@ -150,8 +151,8 @@ export class SqlClient extends SqlSession implements PostgresClient {
     return syncSlots(this, wanted);
   }
 
-  async checkpoint(): Promise<void> {
-    await this.query('checkpoint', [], { timeoutMs: CHECKPOINT_MS });
+  async checkpoint(timeoutMs = CHECKPOINT_MS): Promise<void> {
+    await this.query('checkpoint', [], { timeoutMs });
   }
 
   async reload(): Promise<void> {

@@ -3,11 +3,29 @@
  * leave, so PostgreSQL recovers from it as it is.
  */
 import { inSession } from '../../../engine/sql.ts';
+import { errnoOf } from '../../../system/errors.ts';
 import { parseLsn } from '../../../system/lsn.ts';
 import { tablespaceOutside } from '../../storage/ceph-watch.ts';
 import type { GroupImage } from '../../storage/storage.ts';
+import type { PostgresClient } from '../client.ts';
 import type { Member } from '../member.ts';
 import { makeStandby, type AttachOrder, type AttachTimes } from './attach.ts';
+
+/**
+ * A checkpoint only shortens the replica's start. On a busy Ceph it can take many minutes, and the
+ * replay of the same changes takes seconds.
+ */
+const CHECKPOINT_TIMEOUT_MS = 10_000;
+
+async function tryCheckpoint(server: PostgresClient): Promise<boolean> {
+  try {
+    await server.checkpoint(CHECKPOINT_TIMEOUT_MS);
+    return true;
+  } catch (error) {
+    if (errnoOf(error) === 'timed-out') return false;
+    throw error;
+  }
+}
 
 export async function attachBySnapshot(
   member: Member,
@@ -29,8 +47,9 @@ export async function attachBySnapshot(
     const shared = await image.findSnapshot(wal, signal);
     if (shared !== undefined) return shared;
     member.nowDoing(`waiting for a checkpoint of ${upstream.member}`);
-    // The checkpoint only shortens the replica's start.
-    await (order.checkpoint === 'fast' ? server.checkpoint() : server.commitNothing());
+    const isCheckpointed =
+      order.checkpoint === 'fast' && (await inSession(member.connections.to(upstream), tryCheckpoint));
+    if (!isCheckpointed) await server.commitNothing();
     checkpoint = member.now() - started;
     member.nowDoing('taking a snapshot');
     return image.takeSnapshot(parseLsn((await server.renewSlot(slot)).to), signal);
