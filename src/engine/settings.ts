@@ -68,6 +68,9 @@ export function DEFAULT_SETTINGS(major: number): Record<string, string> {
   };
 }
 
+/** PostgreSQL would read most pages from Ceph just before it replaces them by images from the WAL. */
+export const CEPH_SETTINGS = { recovery_prefetch: 'off' };
+
 /** Additional defaults that depend on the volume's driver. */
 export function volumeSettings(driver: DriverName | 'image'): Record<string, string> {
   // Each fsync(2) would be a request to the storage host, and the image contains nothing else.

@@ -4,6 +4,7 @@ import { asNewCluster } from '../../src/decide/cluster/compare.ts';
 import * as ports from '../../src/decide/cluster/ports.ts';
 import {
   citusSettingsFor,
+  CEPH_SETTINGS,
   DEFAULT_SETTINGS,
   isProtected,
   refusalOf,
@@ -224,6 +225,7 @@ describe("PostgreSQL's settings", () => {
       ...DEFAULT_SETTINGS(OLDEST),
       ...volumeSettings('btrfs'),
       ...volumeSettings('image'),
+      ...CEPH_SETTINGS,
       wal_sender_timeout: SENDER_TIMEOUT,
       tcp_user_timeout: `${SILENCE_MS / 1000}s`,
     };

@@ -164,3 +164,8 @@ it('flushes data of many files with syncfs, unless the manifest says otherwise',
   expect(setting(name, { syncfs: true })).toBe('syncfs');
   expect(setting(name, { syncfs: true, settings: { [name]: 'fsync' } })).toBe('fsync');
 });
+
+it('reads no pages ahead of the replay on Ceph', () => {
+  expect(setting('recovery_prefetch')).toBeNull();
+  expect(setting('recovery_prefetch', { isOnCeph: true })).toBe('off');
+});

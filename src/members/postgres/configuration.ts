@@ -7,6 +7,7 @@ import type { ControlData } from '../../engine/control.ts';
 import { hasRequireAuth, needsCertificate, serverTls } from '../../engine/server-tls.ts';
 import {
   citusSettingsFor,
+  CEPH_SETTINGS,
   DEFAULT_SETTINGS,
   logSettings,
   volumeSettings,
@@ -27,6 +28,7 @@ export interface ConfigurationInput {
   driver: DriverName | 'image';
   /** Whether the WAL is on a disk of its own, where the volume's ways do not apply. */
   hasWalDisk?: boolean;
+  isOnCeph?: boolean;
   /** The settings in the manifest. */
   settings: Record<string, string>;
   derived?: readonly DerivedSetting[] | undefined;
@@ -88,6 +90,7 @@ export function configurationOf(input: ConfigurationInput): string {
   const own: Record<string, string> = {
     ...DEFAULT_SETTINGS(input.major),
     ...(input.hasWalDisk !== true && volumeSettings(input.driver)),
+    ...(input.isOnCeph === true && CEPH_SETTINGS),
     ...logSettings(input.logFormat ?? 'stderr', input.member),
     ...Object.fromEntries((input.derived ?? []).map(({ name, value }) => [name, value])),
     ...(input.citus && citusSettingsFor(input.major)),

@@ -28,6 +28,7 @@ export function ownSettings(
     driver: place.isInImage ? 'image' : environment.volume.driver,
     hasWalDisk: walRootOf(orders.spec, place.member) !== null,
     settings: orders.spec.settings,
+    isOnCeph: traitsOf(orders.spec).movesImage,
     logFormat: orders.spec.logs?.format,
     goal,
     ips: orders.ips,
