@@ -97,25 +97,26 @@ function beside(
   );
 }
 
-/** The two take turns, so that both see the same noise. */
+/** The two take short turns, because the speed of a shared disk changes within a minute. */
 function rate(context: BenchContext, ceph: TestCeph): Promise<Row[]> {
   return beside(context, ceph, async (cluster, bare) => {
     for (const number of [1, 2]) await bare.addReplica(number);
     const tpsAt = async (uri: string): Promise<number> => {
-      await onPrimary(uri, 'checkpoint');
-      const { tps, errors } = await startLoad(uri, {
-        clients: 8,
-        forSeconds: context.quick ? 3 : 15,
-      }).ended;
+      const { tps, errors } = await startLoad(uri, { clients: 8, forSeconds: 3 }).ended;
       if (errors.length > 0) throw new Error(errors[0]);
       // The replicas catch up.
-      await sleep(2_000);
-      return Math.round(tps);
+      await sleep(500);
+      return tps;
     };
-    const uri = await cluster.uri('--member', 'n1');
+    const uris = [await cluster.uri('--member', 'n1'), bare.uri];
+    const turns = context.quick ? 1 : 6;
     const rows: Row[] = [];
     for (const round of roundsOf(context, 3)) {
-      const [tps, plainTps] = [await tpsAt(uri), await tpsAt(bare.uri)];
+      for (const uri of uris) await onPrimary(uri, 'checkpoint');
+      const sums = [0, 0];
+      for (let turn = 0; turn < turns; turn += 1)
+        for (const i of turn % 2 === 0 ? [0, 1] : [1, 0]) sums[i]! += await tpsAt(uris[i]!);
+      const [tps, plainTps] = sums.map((sum) => Math.round(sum / turns)) as [number, number];
       context.say(`TPC-B: ${tps} a second, and ${plainTps} without pgorbit`);
       rows.push({ round, tps, plainTps });
     }
