@@ -197,6 +197,7 @@ export function dataDirectoryOf(agent: ModelAgent, path: string): DataDirectory 
     },
     reuse: () => Promise.reject(new PgorbitError('unsafe', 'the simulation has no upgrades')),
     finishClone: async () => undefined,
+    renewSystem: notSimulated,
     async configure({ settings }, _, signal) {
       await agent.pause();
       const data = here();

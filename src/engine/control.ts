@@ -207,3 +207,9 @@ export function setUnloggedLsn(bytes: Buffer, lsn: bigint): void {
   bytes.writeBigUInt64LE(lsn, afterCheckpoint);
   bytes.writeUInt32LE(crc32c(bytes.subarray(0, crc)), crc);
 }
+
+export function setSystemIdentifier(bytes: Buffer, identifier: bigint): void {
+  const { crc } = layoutOf(bytes)!;
+  bytes.writeBigUInt64LE(identifier, 0);
+  bytes.writeUInt32LE(crc32c(bytes.subarray(0, crc)), crc);
+}

@@ -27,6 +27,7 @@ import { foreignTarget } from './foreign/server.ts';
 import type { SourceServer } from '../model/adoption.ts';
 import { initdb, type InitdbOptions } from './initdb.ts';
 import { readLeftWal, type LeftWal, type Successor } from './left-wal.ts';
+import { renewSystemTask } from './new-system.ts';
 import { readPidFile, type PidFile } from './pidfile.ts';
 import { syncReservations, reserveTimelines } from './reserve-timelines.ts';
 import { resetAutoConf } from './resets.ts';
@@ -102,6 +103,8 @@ export interface DataDirectory {
    * @param label the column `labelfile` of pg_backup_stop(), or null if the clone is atomic
    */
   finishClone(label: string | null): Promise<void>;
+  /** Gives a base backup with its WAL a system identifier of its own. */
+  renewSystem(): Promise<void>;
   /**
    * Writes the configuration files. The server applies them when it is reloaded or restarted.
    * @param signal whether the file standby.signal is created (true) or removed (false); null to
@@ -402,6 +405,7 @@ export function openDataDirectory(account: Account, path: string): DataDirectory
         },
       ),
     finishClone: async (label) => account.run(finishClone, { dataDir: await at(), label }),
+    renewSystem: async () => account.run(renewSystemTask, { dataDir: await at() }),
     configure: (files, expected, signal) =>
       withReserve(path, async () =>
         account.run(configure, { dataDir: await at(), ...files, ...expected, signal }),

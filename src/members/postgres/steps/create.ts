@@ -22,6 +22,8 @@ export async function createSystem(
   await volume.makeData(place.dir);
   if (member.orders.origin !== undefined) {
     await copyGtm(member, signal);
+    // Otherwise it would archive into the folder of a former datanode of the same name.
+    await member.data.renewSystem();
     return member.folder.writeMarker(incarnation, 0);
   }
   const systemIdentifier = await member.data.initdb({
