@@ -102,6 +102,9 @@ export async function pruneBackups(
     const ofParts = await removeParts(datanodes, (point) => !points.has(point), {
       ...options,
       policy: 'keep' in policy ? policy : ALL,
+      newest: infos.findLast(
+        ({ label }) => !gone.includes(label) && !holdings.incomplete.has(label),
+      ),
     });
     return { backups: gone, segments: [...segments, ...ofParts], needed, kept };
   });
@@ -155,11 +158,12 @@ export function removeBackup(
 /**
  * Removes the parts whose restore point `isGone`, and the datanodes' WAL that `policy` does not
  * need. Returns the names of the segments.
+ * @param options `newest` is the gtm's part of a complete backup that stays
  */
 async function removeParts(
   datanodes: readonly Datanode[],
   isGone: (point: string) => boolean,
-  options: RemoveOptions & { policy: Policy },
+  options: RemoveOptions & { policy: Policy; newest?: BackupInfo | undefined },
 ): Promise<string[]> {
   const segments: string[][] = [];
   for (const datanode of datanodes)
@@ -175,7 +179,18 @@ async function removeParts(
       );
       await removal.backups(gone);
       const rest = infos.filter(({ label }) => !gone.includes(label));
-      if (unreadable.length === 0) segments.push(await removal.walBefore(rest, options.policy));
+      if (unreadable.length > 0) return;
+      const { newest } = options;
+      // A later backup of the whole cluster has no part here, so the datanode was removed.
+      const isRemoved =
+        rest.length === 0 &&
+        infos.length > 0 &&
+        newest?.sharded !== undefined &&
+        infos.every(({ stoppedAt }) => stoppedAt < newest.startedAt);
+      const isSegment = (name: string): boolean => startOf(name, infos[0]!.segmentSize) !== null;
+      segments.push(
+        await (isRemoved ? removal.wal(infos, isSegment) : removal.walBefore(rest, options.policy)),
+      );
     });
   return segments.flat();
 }

@@ -308,6 +308,23 @@ describe('removing backups', () => {
     expect([await gtm.labels(), await datanode.labels()]).toEqual([[NEW, half], [NEW]]);
   });
 
+  it('removes the WAL of a removed datanode with its last backup', async () => {
+    const part = (label: string, day: string, datanodes: string[]): Partial<BackupInfo> => ({
+      label,
+      startedAt: `2026-01-${day}T00:00:00.000Z`,
+      stoppedAt: `2026-01-${day}T00:01:00.000Z`,
+      sharded: { point: label, gtm: 'main', datanodes },
+    });
+    const old = part(OLD, '01', ['dn1']);
+    const gtm = await withBackups([old, part(NEW, '02', [])]);
+    const datanode = new SystemFolder(store, 'shop-dn1-8');
+    const info = encodeInfo({ ...INFO, ...old, group: 'dn1' });
+    await store.put(datanode.key('backups', OLD, 'backup.json'), info);
+    await store.put(datanode.key('wal', '000000010000000000000009'), Buffer.from('wal'));
+    expect((await pruneBackups(gtm, 2)).segments).toEqual([]);
+    expect((await pruneBackups(gtm, 1)).segments).toEqual(['000000010000000000000009']);
+  });
+
   it('keeps the newest, with the WAL that they need', async () => {
     const system = await withBackups([{ label: OLD }, { label: NEW, startLsn: '0/500028' }]);
     for (const name of ['000000010000000000000004', '000000010000000000000005']) {
