@@ -62,18 +62,23 @@ function startTasks(
         .map(work),
     );
 
-  const byDefault = (work: (gtm: Connect, datanodes: Connect[]) => Promise<unknown>) =>
-    each('postgres', ({ name, sharding }) => {
+  const byDefault = (
+    work: (gtm: Connect, datanodes: Connect[]) => Promise<unknown>,
+    needsAll = false,
+  ) =>
+    each('postgres', async ({ name, sharding }) => {
       const created = sharding.datanodes.filter(
         (one) => agent().view.groups.get(one)?.record.systemIdentifier != null,
       );
-      return work(
+      // A restored datanode that has not started yet may have prepared transactions.
+      if (needsAll && created.length < sharding.datanodes.length) return;
+      await work(
         primaryOf(agent(), name),
         created.map((one) => primaryOf(agent(), one)),
       );
     });
   life.every(2_000, 'finishing distributed transactions', byDefault(finishTransactions));
-  life.every(60_000, 'forgetting distributed transactions', byDefault(forgetOutcomes));
+  life.every(60_000, 'forgetting distributed transactions', byDefault(forgetOutcomes, true));
 
   const upkeeps = new Map<string, CitusUpkeep>();
   const withCitus = (work: keyof CitusUpkeep) =>

@@ -1,6 +1,6 @@
 /** Changes the parts of a restored database system that must differ from the original. */
 import { ARCHIVE_SLOT } from '../../model/backups.ts';
-import { inSession, type SqlSession } from '../../engine/sql.ts';
+import { inSession, type Sql, type SqlSession } from '../../engine/sql.ts';
 import { setUpAccounts } from '../../engine/accounts.ts';
 import { withoutTriggers } from '../../engine/event-triggers.ts';
 import { quoteIdent } from '../../engine/quote.ts';
@@ -21,6 +21,7 @@ export async function settleCopy(
     await sql.query(`alter role ${quoteIdent(secrets.agent.user)} with superuser login`);
     // This is no reason for a restore to fail: the primary's agent tries again.
     await dropUndoRoles(sql, connect).catch(() => undefined);
+    await forgetCitusAddresses(sql, connect);
     const rows = await sql.query<{ database: string; name: string }>(
       'select d.datname as database, s.subname as name from pg_subscription s join pg_database d on d.oid = s.subdbid where s.subenabled order by 1, 2',
     );
@@ -31,6 +32,24 @@ export async function settleCopy(
     }
     return rows.map(({ database, name }) => `${database}.${name}`);
   });
+}
+
+/**
+ * An address of the source may now be that of another node, on which Citus would drop a shard or roll
+ * back transactions. The agent sets the new addresses (sharding/citus/upkeep.ts).
+ */
+export async function forgetCitusAddresses(
+  sql: Sql,
+  connect: (database: string) => Sql,
+): Promise<void> {
+  const databases = await sql.query<{ name: string }>(
+    "select datname as name from pg_database where datallowconn and datconnlimit <> -2 and to_regrole('pgorbit_citus') is not null",
+  );
+  for (const { name } of databases)
+    await inSession(connect(name), async (session) => {
+      if ((await session.query("select from pg_extension where extname = 'citus'")).length > 0)
+        await session.query('update pg_catalog.pg_dist_node set nodeport = -nodeid');
+    });
 }
 
 /**
