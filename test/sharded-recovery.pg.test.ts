@@ -2,6 +2,7 @@
  * A sharded cluster is restored to times at which it had transfers, DDL, failovers and a new datanode.
  * RESTORES=N sets the number of random times.
  */
+import { rm, writeFile, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFailed, onTestFinished, test } from 'vitest';
 import { describeEngines } from '../src/sharding/testing/engines.ts';
@@ -15,7 +16,7 @@ const RESTORES = Number(process.env['RESTORES'] ?? 1);
 const WAIT = { timeout: 180_000, interval: 500 };
 const GRACE_MS = 15_000;
 
-const manifestOf = ({ firstPort, folder }: TestCluster, engine: string, version: number) => `
+const manifestOf = (firstPort: number, folder: string, engine: string, version: number) => `
 cluster: test
 engine: { kind: postgres, version: ${version} }
 hosts:
@@ -25,7 +26,7 @@ groups:
     storage: local
     commit: quorum
     settings: { citus.shard_count: 6 }
-    backup: { to: ${join(folder, 'backups')}, full: daily 02:30 }
+    backup: [{ to: ${join(folder, 'backups')}, full: daily 02:30 }, { to: ${join(folder, 'far')}, full: daily 03:30 }]
     sharding:
       engine: ${engine}
       datanodes: [dn1, dn2]
@@ -37,7 +38,7 @@ groups:
     members: { a1: { host: h2, role: primary }, a2: { host: h3 }, a3: { host: h1, role: logger } }
   dn2:
     storage: local
-    members: { b1: { host: h3, role: primary } }
+    members: { b1: { host: h3, role: primary }, b2: { host: h1 } }
 `;
 
 describeEngines([EMBEDDED_18], (engine, version) => {
@@ -50,13 +51,14 @@ describeEngines([EMBEDDED_18], (engine, version) => {
 
   const groupOf = async (name: string) =>
     (await cluster.call('GET /v1/status', {})).groups.find((one) => one.name === name)!;
-  const marks = async () => (await groupOf('gtm')).backups?.marks;
+  const marks = async (repository = 0) =>
+    (await groupOf('gtm')).repositories?.[repository]?.backups?.marks;
   const untilRestorable = async (time = Date.now()) => {
-    const until = async () => {
-      const { from = null, until: end = null } = (await marks()) ?? {};
+    const until = async (repository: number) => {
+      const { from = null, until: end = null } = (await marks(repository)) ?? {};
       return from !== null && end !== null && end > from ? Date.parse(end) : 0;
     };
-    await expect.poll(until, WAIT).toBeGreaterThan(time);
+    for (const one of [0, 1]) await expect.poll(() => until(one), WAIT).toBeGreaterThan(time);
   };
   const withGap = async (work: () => Promise<unknown>) => {
     const from = Date.now();
@@ -75,7 +77,7 @@ describeEngines([EMBEDDED_18], (engine, version) => {
 
   test('moments are marked, and a new datanode gets a backup', { timeout: 900_000 }, async () => {
     onTestFailed(async () => console.log(await cluster.story()));
-    await cluster.up(manifestOf(cluster, engine, version));
+    await cluster.up(manifestOf(cluster.firstPort, cluster.folder, engine, version));
     const uris = await Promise.all(['co1', 'co2'].map((one) => cluster.uri('--endpoint', one)));
     uri = uris[0]!;
     const numbered = BANK.map((one) => one.replace('payee int, id int', '$&, n bigserial'));
@@ -84,6 +86,13 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await untilRestorable();
     first = Date.now();
     await runAt(uri, 'create table notes (id int)', 'alter table ledger add note text');
+    await runAt(uri, 'insert into notes select generate_series(1, 9)');
+    // On a busy machine, a barrier may get no mark, and only warn.
+    const marked = 'select true from pgxc_mark where barrier is not null';
+    await expect
+      .poll(() => runAt(uri, "create barrier 'before the delete'", marked), WAIT)
+      .toEqual([[true]]);
+    await runAt(uri, 'delete from notes');
     for (const name of ['dn1', 'gtm'])
       await withGap(async () => {
         const { primary, members } = await groupOf(name);
@@ -98,10 +107,24 @@ describeEngines([EMBEDDED_18], (engine, version) => {
       await expect.poll(async () => ((await marks())?.from ?? '') > oldest!, WAIT).toBe(true);
     });
     await cluster.must('rebalance');
+    // One that is removed and added again must not archive into its former folder.
+    const systems = await runAt(
+      uri,
+      "execute direct on (dn3) 'select system_identifier from pg_control_system()'",
+    );
+    expect(await runAt(uri, 'select system_identifier from pg_control_system()')).not.toEqual(
+      systems,
+    );
     await load.progress();
     await load.stop();
     expect(load.wrong).toEqual([]);
     last = Date.now();
+    await untilRestorable();
+    expect(await marks()).not.toHaveProperty('lossyFailover');
+    // dn2 has no quorum, but nothing is written by now.
+    process.kill((await groupOf('dn2')).members[0]!.pid!, 'SIGKILL');
+    await expect.poll(async () => (await marks())?.lossyFailover?.group, WAIT).toBe('dn2');
+    await runAt(uri, 'insert into notes values (10)');
     await untilRestorable();
   });
 
@@ -137,12 +160,38 @@ describeEngines([EMBEDDED_18], (engine, version) => {
   });
 
   test('`--at latest` has every transfer, and `status` shows the range', async () => {
-    const { at } = await restore('--at', 'latest');
+    const { said, at } = await restore('--at', 'latest');
+    expect(said).toMatch(/the failover of dn2 .* can hold partial transactions/);
     await audit(at, load!.acknowledged);
     expect(await runAt(at, "select count(*) from pgxc_node where node_type = 'D'")).toEqual([
       ['3'],
     ]);
-    expect((await cluster.cli('status')).stdout).toMatch(/Restorable: from .* to /);
+    expect((await cluster.cli('status')).stdout).toMatch(
+      /Restorable: from .* to .*partial transactions/,
+    );
+  });
+
+  test('a manifest is restored to a barrier, from the repository that has it', async () => {
+    const near = join(cluster.folder, 'backups');
+    const files = await readdir(near, { recursive: true });
+    await rm(
+      join(
+        near,
+        files.find((file) => /marks\/\d+-/.test(file))!,
+      ),
+    );
+    const copy = await TestCluster.open();
+    onTestFinished(() => copy.destroy());
+    const file = join(copy.folder, 'restored.yaml');
+    await writeFile(file, manifestOf(copy.firstPort, cluster.folder, engine, version));
+    const unknown = await copy.cli('restore', '--manifest', file, '--at', 'no such thing');
+    expect(unknown.stderr).toContain('has no barrier "no such thing"');
+    const run = await copy.cli('restore', '--manifest', file, '--at', 'before the delete');
+    expect(run.code, run.stderr).toBe(0);
+    expect(run.stderr).toContain(`the repository is ${join(cluster.folder, 'far')}`);
+    const at = await copy.uri();
+    expect(await runAt(at, 'select count(*) from notes')).toEqual([['9']]);
+    await audit(at, []);
   });
 
   test('a restore without a target warns of later moments, and one before all marks is refused', async () => {

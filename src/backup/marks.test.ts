@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { marksUpTo, MarkWriter, removeMarks } from './marks.ts';
+import { findBarrier, marksUpTo, MarkWriter, removeMarks } from './marks.ts';
 import { openRepository, SystemFolder } from './repository.ts';
 
 test('marks are read from new to old across writers, and removed only in whole files', async () => {
@@ -20,6 +20,13 @@ test('marks are read from new to old across writers, and removed only in whole f
   };
   expect(await upTo(115)).toEqual([110, 100, 95, 90]);
   expect(await upTo(89)).toEqual([]);
+  for (const at of [95, 110]) await new MarkWriter(system).addBarrier({ at, groups: {} }, '../a');
+  await new MarkWriter(system).addBarrier({ at: 120, groups: {} }, 'b');
+  expect(await findBarrier(system, '../a')).toMatchObject({ at: 110 });
   await removeMarks(system, 115);
+  expect([await findBarrier(system, '../a'), await findBarrier(system, 'b')]).toMatchObject([
+    null,
+    { at: 120 },
+  ]);
   expect(await upTo(Infinity)).toEqual([130, 120, 110, 100]);
 });

@@ -53,6 +53,16 @@ export interface Progress {
   background: string | undefined;
 }
 
+export const SILENT: Progress = {
+  step: () => undefined,
+  detail: () => undefined,
+  done: () => undefined,
+  note: () => undefined,
+  warn: () => undefined,
+  report: () => undefined,
+  background: undefined,
+};
+
 export type News =
   /** The changes that are about to be made. */
   | { kind: 'changes'; changes: Change[] }

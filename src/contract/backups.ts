@@ -1,5 +1,6 @@
 /** The files of a backup repository, and those through which an agent directs its archiver. */
 import { account } from '../model/accounts.ts';
+import { lossyFailover } from '../model/backups.ts';
 import { errorOrNull } from '../model/error.ts';
 import { walPosition } from '../model/position.ts';
 import { endpoint } from '../model/record.ts';
@@ -7,6 +8,7 @@ import { archiveGap, archiveProgress } from '../model/report.ts';
 import {
   boolean,
   fieldsOf,
+  flag,
   integer,
   list,
   map,
@@ -188,6 +190,12 @@ export const MARKS = format({
       object({
         at: number,
         groups: map(object({ systemIdentifier: text, ...fieldsOf(walPosition) })),
+        /** The name of CREATE BARRIER. Such a mark has a file of its own. */
+        barrier: optional(text),
+        /** Whether a statement such as CREATE INDEX CONCURRENTLY may have been under way. */
+        unfinished: flag,
+        /** The last one before the mark. */
+        lossyFailover: optional(lossyFailover),
       }),
     ),
   }),

@@ -44,11 +44,13 @@ const config = object({
   group: text,
   /** The account that may read the verifiers of passwords. */
   account,
-  /** The groups that store the rows. Only a coordinator has this field and the next two. */
+  /** The groups that store the rows. Only a coordinator has this field and the next three. */
   datanodes: optional(texts),
   /** Whether the cluster has other coordinators, too. */
   isShared: optional(boolean),
   usesCitus: flag,
+  /** Whether the cluster can be restored to marks. */
+  hasMarks: flag,
   endpoints: list(object({ endpoint: oneOf('write', 'read', 'split'), host: text, port: number })),
   /** RouterSettings explains the fields from here to `consistency`, and `limits` and `idleMs`. */
   workers: number,
@@ -99,7 +101,7 @@ const config = object({
  */
 export type StoredConfig = TypeOf<typeof config>;
 
-type CoordinatorFields = 'datanodes' | 'isShared' | 'usesCitus';
+type CoordinatorFields = 'datanodes' | 'isShared' | 'usesCitus' | 'hasMarks';
 type Shared = Omit<StoredConfig, CoordinatorFields | 'pgbouncer'>;
 export type RouterConfig = Shared & { kind: 'router' };
 export type CoordinatorConfig = Shared &

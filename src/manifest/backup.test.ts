@@ -57,6 +57,22 @@ describe('`backup`', () => {
     expect(groups['dn1']).not.toHaveProperty('backup');
   });
 
+  it('of a gtm has its datanodes archive to each repository, with its key', () => {
+    const { groups } = specOf(
+      'sharding: { datanodes: [dn1] }, backup: [{ to: /a }, { to: /b, key_file: /key }]',
+      '  dn1: { storage: local, members: { n2: primary } }',
+    );
+    expect(groups['dn1']!.repositories).toEqual([
+      { archive: expect.objectContaining({ to: '/a' }) },
+      {
+        archive: expect.objectContaining({
+          to: '/b',
+          packing: expect.objectContaining({ keyFile: '/key' }),
+        }),
+      },
+    ]);
+  });
+
   it('is changed key by key', () => {
     const before = specOf('archive: /repo');
     const after = specOf('backup: { to: /repo, full: every 6h, keep: { weekly: 4, days: 7 } }');
@@ -112,7 +128,6 @@ describe('`backup` as a list', () => {
     ['backup: [{ to: /a }, { to: /b, archive: { hosts: [h2] } }]', 'no member on host `h2`'],
     ['archive: /a, backup: [{ to: /a }, { to: /b }]', 'WAL is archived to each'],
     ['backup: { to: /a, archive: { flush: 2s } }', 'only the entries of a list'],
-    ['sharding: { datanodes: [dn1] }, backup: [{ to: /a }, { to: /b }]', 'only one repository'],
   ])('refuses %s', (keys, message) => {
     expect(() => specOf(keys)).toThrow(message);
   });

@@ -8,15 +8,15 @@ import type { ArchiveSettings } from '../model/spec.ts';
 
 export function* checkArchives(input: GroupInput): Problems {
   const { raw, group, at: where, isValid } = input;
+  // A datanode may have its archives from the gtm.
+  if (['archive', 'backup'].every((key) => valueAt(raw, [...where, key]) == null)) return;
   for (const [i, { archive }] of (group.repositories ?? []).entries()) {
     const entry = [...where, 'backup', String(i)];
     if (archive.to !== '' && isValid(...entry, 'to'))
       yield* checkArchive(input, archive, entry, [...entry, 'archive']);
   }
   const at = [...where, valueAt(raw, [...where, 'archive']) == null ? 'backup' : 'archive'];
-  // A datanode may have its `archive` from the gtm.
-  const isWritten = valueAt(raw, at) != null;
-  if (group.repositories === undefined && group.archive !== null && isWritten && isValid(...at))
+  if (group.repositories === undefined && group.archive !== null && isValid(...at))
     yield* checkArchive(input, group.archive, at, at);
 }
 

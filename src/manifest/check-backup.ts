@@ -37,7 +37,7 @@ export function* checkBackup(input: GroupInput): Problems {
 const asFolder = (to: string): string => to.replace(/\/*$/, '/');
 
 function* checkList(
-  { raw, group, at: where, isValid }: GroupInput,
+  { raw, at: where, isValid }: GroupInput,
   entries: readonly RepositorySpec[],
   at: string[],
 ): Problems {
@@ -46,12 +46,6 @@ function* checkList(
       [...where, 'archive'],
       '`backup` is a list, and WAL is archived to each of its repositories',
       'no `archive` here; an entry of the list can have `archive: { source, flush, hosts }`',
-    );
-  if (group.sharding !== undefined && entries.length > 1)
-    yield inKey(
-      at,
-      'a sharded cluster has only one repository',
-      'one entry; `pgorbit backup --repo REPOSITORY` takes a single backup elsewhere',
     );
   const places = entries.map(({ archive }) => archive.to);
   const isNamed = (i: number): boolean => places[i] !== '' && isValid(...at, String(i), 'to');

@@ -109,12 +109,17 @@ function withSharding(groups: Record<string, GroupSpec>): Record<string, GroupSp
   return groups;
 }
 
-/** A restore to a mark needs the WAL of every datanode in the repository of the gtm. */
-function archiveWith(node: GroupSpec, { archive: archived, backup: wanted }: GroupSpec): void {
-  if (wanted === undefined || archived === null || node.archive !== null) return;
+/** A restore to a mark needs the WAL of every datanode in each repository of the gtm. */
+function archiveWith(node: GroupSpec, gtm: GroupSpec): void {
+  if (gtm.backup === undefined || node.archive !== null) return;
   const own = new Set(Object.values(node.members).map((member) => member.host));
-  const hosts = archived.hosts?.filter((name) => own.has(name)) ?? null;
-  if (hosts?.length !== 0) node.archive = { ...archived, source: null, hosts };
+  const all = (gtm.repositories ?? [gtm]).flatMap(({ archive: archived }) => {
+    const hosts = archived?.hosts?.filter((name) => own.has(name)) ?? null;
+    if (archived === null || hosts?.length === 0) return [];
+    return { archive: { ...archived, source: null, hosts } };
+  });
+  node.archive = all[0]?.archive ?? null;
+  if (all.length > 1) node.repositories = all;
 }
 
 /** Gives `node` what the backups of `owner` need. That is the group itself, or its gtm. */

@@ -232,6 +232,9 @@ const groupStatus = object({
   results: described(list(operationResult), 'of finished operations, the latest last'),
   /** Present during `pgorbit restore --in-place` or `--undo`, and during a major upgrade. */
   restore: optional(described(restoreStatus, 'the restore in place or major upgrade that runs')),
+  lossyFailoverAt: optional(
+    described(text, 'in a sharded cluster, the last failover that may have lost commits'),
+  ),
   /** The major version of its data; absent while that is not known. */
   major: optional(described(number, 'the major version of its data')),
   /** The major version before the last upgrade, unless that was rolled back. */

@@ -30,6 +30,10 @@ export const isArchiveSlot = (slot: string): boolean => slot.startsWith(ARCHIVE_
 
 export type BackupKind = 'full' | 'incremental';
 
+/** A failover that may have lost commits. Some transactions may since be on only some datanodes. */
+export const lossyFailover = object({ group: text, at: text });
+export type LossyFailover = TypeOf<typeof lossyFailover>;
+
 const marksStatus = object({
   /** The end of the oldest backup whose WAL leads to the present in all groups. */
   from: textOrNull,
@@ -37,6 +41,7 @@ const marksStatus = object({
   until: textOrNull,
   /** Why no moment has been marked for some time. */
   problem: textOrNull,
+  lossyFailover: optional(lossyFailover),
 });
 export type MarksStatus = TypeOf<typeof marksStatus>;
 

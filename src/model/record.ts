@@ -466,6 +466,8 @@ export const groupRecord = object({
   voterChange: nullable(voterChange),
   /** Number of changes of the voters so far. */
   voterChanges: number,
+  /** In a sharded cluster: the time of the last failover that may have lost commits, in ISO 8601. */
+  lossyFailoverAt: optional(text),
   /** How many primaries in a row were replaced because they hung. Absent if none was of late. */
   stallFailovers: optional(number),
   /**

@@ -59,6 +59,7 @@ const fixed = (config: ProxyConfig): object => ({
   idleMs: null,
   ways: null,
   isShared: null,
+  hasMarks: null,
   monitoring: null,
   datanodes: null,
 });

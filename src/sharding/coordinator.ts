@@ -18,6 +18,8 @@ import { citusEngine } from './citus/executor.ts';
 import { Barrier } from './commit/barrier.ts';
 import { Commits } from './commit/commits.ts';
 import { waitsForLock, watchDeadlocks } from './commit/deadlocks.ts';
+import { Decisions } from './commit/decisions.ts';
+import { requestMark } from './commit/mark-board.ts';
 import { SharedLock } from './commit/shared-lock.ts';
 import type { Engine } from './execute/executor.ts';
 import { oldMap } from './execute/old-map.ts';
@@ -45,6 +47,8 @@ export interface CoordinatorOptions {
   switchOver: (login: ClientLogin, group: string, member: string) => Promise<void>;
   /** Whether the cluster has other coordinators, or this one has other workers. */
   isShared: boolean;
+  /** Whether the agents take marks, to which the cluster can be restored. */
+  hasMarks?: () => boolean;
   /** Whether queries may see a part of a transaction, so that commits do not wait for them. */
   isEventual?: boolean;
   /** Set if the engine is Citus: how long a statement waits until Citus can use a datanode. */
@@ -55,6 +59,8 @@ export interface CoordinatorOptions {
 interface Used {
   database: Database;
   engine: Engine;
+  /** By the role of the login. */
+  decisions: Map<string, Decisions>;
   sessions: number;
   timer?: NodeJS.Timeout;
 }
@@ -134,7 +140,8 @@ export class Coordinator implements Sessions {
 
   async open(login: ClientLogin): Promise<Accepted> {
     const gtm = await this.#gtm.acquire(login, { ...ANY_SERVER, state: NO_STATE });
-    const { database, engine } = this.#use(login.database);
+    const { database, engine, decisions } = this.#use(login.database);
+    if (!decisions.has(gtm.login)) decisions.set(gtm.login, new Decisions());
     const abandon = (): void => {
       this.#gtm.release(gtm, true);
       this.#leave(login.database);
@@ -155,6 +162,8 @@ export class Coordinator implements Sessions {
           nodes: this.#nodesFor(login, database),
           barrier: this.#barrier,
           commits: this.#commits,
+          decisions: decisions.get(gtm.login)!,
+          markBarrier: (name, pause) => this.#markBarrier(name, pause),
           waitsForLock: (id) => waitsForLock(id, (ask) => this.#onNodes(ask)),
           signal: (signal) => this.#peers.send(signal),
           database,
@@ -187,6 +196,12 @@ export class Coordinator implements Sessions {
       },
       { ...ANY_SERVER, state: NO_STATE, isUrgent: true },
     );
+  }
+
+  async #markBarrier(name: string, pause: (ms: number) => Promise<void>): Promise<boolean> {
+    if (this.#options.hasMarks?.() !== true) return true;
+    const gtm = await this.#connect(GTM);
+    return requestMark(gtm, name, pause).finally(() => this.#gtm.release(gtm, true));
   }
 
   async #deliver({ pid, kind, caller, ageMs }: Signal): Promise<Outcome> {
@@ -234,6 +249,7 @@ export class Coordinator implements Sessions {
       engine: citus
         ? citusEngine({ ...citus, database: name, connect, datanodes })
         : POSTGRES_ENGINE,
+      decisions: new Map<string, Decisions>(),
       sessions: 0,
     };
     this.#databases.set(name, used);

@@ -26,6 +26,7 @@ export { asOwner, citusDatabases, registeredIn, unregister } from './citus/membe
 export { hasCitus, markSharedObjects } from './citus/shared-objects.ts';
 export { CITUS_GID, CitusUpkeep } from './citus/upkeep.ts';
 export { activityOf, markMoment, type MarkedNode, type Moment } from './commit/mark.ts';
+export { awaitedBarriers, postedMoments, postMoment } from './commit/mark-board.ts';
 export { finishTransactions, forgetOutcomes, preparedOn } from './commit/recovery.ts';
 export { DatanodeSetUp } from './compat.ts';
 export { onAll } from './nodes.ts';

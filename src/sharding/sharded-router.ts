@@ -15,11 +15,13 @@ export class ShardedRouter implements Service {
   /** The name of the gtm's group. */
   readonly #gtm: string;
   #groups: readonly GroupTopology[] = [];
+  #hasMarks: boolean;
   readonly #life: Lifecycle;
 
   constructor({ config, connections, feed }: WorkerStart, life: Lifecycle) {
     this.#life = life;
     this.#gtm = config.group;
+    this.#hasMarks = config.hasMarks === true;
     this.#useNodes(config);
     this.#coordinator = new Coordinator({
       nodes: this.#nodes,
@@ -36,6 +38,7 @@ export class ShardedRouter implements Service {
         const request = memberRequest(group, login, { kind: 'switchover', to });
         await requestOperation(feed, request, life.signal);
       },
+      hasMarks: () => this.#hasMarks,
       isShared: config.isShared === true || config.workers > 1,
       citus: config.usesCitus && { waitMs: config.waitMs },
       isEventual: config.consistency === 'eventual',
@@ -65,6 +68,7 @@ export class ShardedRouter implements Service {
   configure(config: StoredConfig): void {
     // The barrier stays shared until a restart, because a removed coordinator may still be running.
     if (config.isShared === true) this.#coordinator.share();
+    this.#hasMarks = config.hasMarks === true;
     this.#useNodes(config);
     this.follow(this.#groups);
   }

@@ -13,7 +13,7 @@ import { CitusUpkeep } from './citus/upkeep.ts';
 import { describeEngines } from './testing/engines.ts';
 import { finishTransactions } from './commit/recovery.ts';
 import { TestShards } from './testing/test-shards.ts';
-import { gidOf } from './commit/transaction.ts';
+import { gidOf } from './commit/decisions.ts';
 import { GTM } from './nodes.ts';
 import type { Connect } from './catalog/servers.ts';
 

@@ -11,7 +11,7 @@ import type { ClusterSpec } from '../../model/spec.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { volumeNamed } from '../../contract/volumes.ts';
 import { isLoopback } from '../../system/addresses.ts';
-import { isWeakened } from './trouble.ts';
+import { isWeakened } from '../../decide/group/commit-safety.ts';
 
 type Cluster = Pick<ClusterSpec, 'hosts' | 'volumes' | 'groups'>;
 

@@ -3,20 +3,14 @@
  * runs it on the records, and so knows that a change took place; only the leading agent has the
  * reports that time it.
  */
+import { keepsCommits } from '../../decide/group/commit-safety.ts';
 import { FRESH_MS } from '../../decide/group/context.ts';
 import { PROMOTING } from '../../decide/group/goals.ts';
 import { acknowledgementsOf, countsForCommits } from '../../decide/group/quorum.ts';
 import type { ChangeInProgress, ChangeOfPrimary, Phase, PhaseName } from '../../model/live.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { traitsOf } from '../../model/storage.ts';
-import {
-  isWeakened,
-  troubleOf,
-  UNKNOWN_HEALTH,
-  watchHealth,
-  type Health,
-  type Sight,
-} from './trouble.ts';
+import { troubleOf, UNKNOWN_HEALTH, watchHealth, type Health, type Sight } from './trouble.ts';
 
 const HOLDS_WRITES: Readonly<Record<PhaseName, boolean>> = {
   checkpoint: false,
@@ -179,14 +173,14 @@ function begin(timing: Timing, health: Health, sight: Sight): Run | null {
 
 function proceed(before: Run, sight: Sight): Run {
   const { spec, record, now, date } = sight;
-  const { promotion, voters, voterChange, term } = record;
+  const { promotion, term } = record;
   let run = before;
   if (promotion !== null) {
-    const hasQuorum = voters.length > 1 && (voterChange?.to.length ?? 2) > 1;
-    const isSafe =
-      promotion.planned || ((traitsOf(spec).readsLeftWal || hasQuorum) && !isWeakened(sight.seen));
-    const keepsCommits = run.change.keepsCommits && isSafe && !promotion.acceptLoss;
-    run = { ...run, change: { ...run.change, to: promotion.candidate, term, keepsCommits } };
+    const isSafe = run.change.keepsCommits && keepsCommits(promotion, spec, record, sight.seen);
+    run = {
+      ...run,
+      change: { ...run.change, to: promotion.candidate, term, keepsCommits: isSafe },
+    };
   } else if (run.time === null && record.primary === run.change.to)
     run = { ...run, time: new Date(date).toISOString() };
   const name = mainPhase(run, sight, term !== before.change.term);

@@ -107,9 +107,3 @@ export function troubleOf(health: Health, sight: Sight, from: string): Trouble {
   const isSound = ready && disk?.full !== true && writeObstacle(problems) === undefined;
   return { cause: isSound ? 'cut-off' : 'unknown', since: null };
 }
-
-/** Whether a setting lets commits be acknowledged before they are safe. */
-export const isWeakened = (seen: Sight['seen']): boolean =>
-  Object.values(seen).some(({ report }) =>
-    report.problems.some(({ code }) => code === 'commits-weakened' || code === 'setting-harmful'),
-  );

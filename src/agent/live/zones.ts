@@ -14,7 +14,7 @@ import { traitsOf } from '../../model/storage.ts';
 import type { ZoneOutlook, ZoneRisk } from '../../model/zones.ts';
 import { volumeNamed } from '../../contract/volumes.ts';
 import { acknowledges, machinesOf, risksOfLosing, type Surroundings } from './outlook.ts';
-import { isWeakened } from './trouble.ts';
+import { isWeakened } from '../../decide/group/commit-safety.ts';
 
 /** The risks that only more zones can end. */
 const OF_MAJORITIES: ReadonlySet<ZoneRisk> = new Set(['votes', 'majority']);

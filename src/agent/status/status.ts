@@ -182,6 +182,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     ),
     operation: operationOf(record),
     ...(!Number.isNaN(major) && { major }),
+    ...(record?.lossyFailoverAt !== undefined && { lossyFailoverAt: record.lossyFailoverAt }),
     ...restoreStatus(record, reportOf),
     ...upgradeStatus(record, primary),
     results: record?.results ?? [],

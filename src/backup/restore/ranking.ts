@@ -105,3 +105,29 @@ export function rankRepositories<E extends Extent>(all: readonly E[], aim: Aim):
     behind: new Map(all.filter((one) => byEnd(one, best) > 0).map((one) => [one.where, lack(one)])),
   };
 }
+
+/** Each repository has its own marks, so they differ by some seconds. */
+const SAME_MOMENT_MS = 5_000;
+
+/**
+ * The order for a sharded cluster, after rankRepositories() has found no rivals.
+ * @param moments for each of `all`, the time to which it would restore the cluster; null if to none
+ */
+export function rankByMoment<E extends Pick<Extent, 'where'>>(
+  all: readonly E[],
+  moments: readonly (number | null)[],
+  { target }: Aim,
+): Ranking<E> {
+  const momentOf = (one: E): number => moments[all.indexOf(one)] ?? 0;
+  const latest = all.toSorted((a, b) => momentOf(b) - momentOf(a));
+  const best = latest[0]!;
+  const isNear = (one: E): boolean => momentOf(best) - momentOf(one) <= SAME_MOMENT_MS;
+  const lack = (one: E): string =>
+    momentOf(one) === 0
+      ? `it lacks the moment that ${best.where} has`
+      : `its moment is ${Math.round((momentOf(best) - momentOf(one)) / 1000)} s before that of ${best.where}`;
+  return {
+    usable: [...new Set([...(typeof target === 'number' ? all.filter(isNear) : []), ...latest])],
+    behind: new Map(all.filter((one) => !isNear(one)).map((one) => [one.where, lack(one)])),
+  };
+}

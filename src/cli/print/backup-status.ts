@@ -31,7 +31,8 @@ const formatAge = (ms: number): string =>
 /** The archivers record how far they have come every 15 s, and may upload once a minute. */
 const GROWS_MS = 120_000;
 
-function describeMarks({ from, until, problem }: MarksStatus, style: Style): (string | false)[] {
+function describeMarks(marks: MarksStatus, style: Style): (string | false)[] {
+  const { from, until, problem, lossyFailover: lossy } = marks;
   const hasStopped = until !== null && Date.now() - Date.parse(until) > GROWS_MS;
   return [
     from === null || until === null || until < from
@@ -40,6 +41,12 @@ function describeMarks({ from, until, problem }: MarksStatus, style: Style): (st
     problem !== null
       ? style.yellow(`no further moment can be marked: ${problem}`)
       : hasStopped && style.yellow('this does not grow, because an archive is behind'),
+    // It is shown for a day, and for as long as a restore can go back behind it.
+    lossy !== undefined &&
+      (lossy.at > (from ?? '') || Date.now() - Date.parse(lossy.at) < DAY_MS) &&
+      style.yellow(
+        `the failover of ${lossy.group} at ${timeOf(lossy.at)} may have lost commits, so later moments can hold partial transactions`,
+      ),
   ];
 }
 

@@ -49,7 +49,7 @@ export async function restoreManifest(
   for (const group of wholes) {
     const one = await chooseFor(control, options, { ...request, to }, group);
     // "10 minutes ago" is the same moment for all groups.
-    if (one.target.kind === 'time' && to !== 'latest') to = textOf(one.target);
+    if (one.target.kind === 'time' && to !== 'latest') to = textOf(one.asked ?? one.target);
     chosen.push(one);
   }
   const manifest = request.takeOver ? request.manifest : asRehearsal(request.manifest);

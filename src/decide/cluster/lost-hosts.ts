@@ -146,7 +146,8 @@ export function withoutReferences(text: string, spec: ClusterSpec, host: string)
       ...archives,
     ]) {
       const rest = hosts?.filter((one) => one !== host) ?? [];
-      if (hosts?.includes(host))
+      // A datanode may have its archives from the gtm.
+      if (hosts?.includes(host) && !(group.isDatanode && writtenAt(text, path) === undefined))
         text = setEntry(text, path, 'hosts', rest.length === 0 ? undefined : rest);
     }
   }

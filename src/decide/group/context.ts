@@ -41,7 +41,7 @@ export interface DecisionInput {
   spec: GroupSpec;
   /** The engine of the manifest. Only major upgrades need it. */
   engine?: EngineSpec;
-  /** Milliseconds since 1970. It is recorded at a major upgrade, and decides nothing. */
+  /** Milliseconds since 1970. It is only recorded, and decides nothing. */
   date?: number;
   record: GroupRecord | null;
   seen: Readonly<Record<string, Seen>>;

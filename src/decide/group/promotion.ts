@@ -2,6 +2,7 @@
  * Rules for the loss of a primary: restart it in place, promote a replica, and deal with promotions
  * that fail.
  */
+import { keepsCommits } from './commit-safety.ts';
 import {
   candidates,
   leaseOverMs,
@@ -295,12 +296,18 @@ export function promoted(context: Context): boolean {
   if (!report?.ready || report.inRecovery !== false || report.term !== term) return false;
   // Wait for the timeline history: a later election must know the timelines of all commits.
   if (report.timeline !== 1 && report.history === null) return false;
-  const { timelines } = context.record;
+  const { record, spec, input } = context;
+  const { timelines } = record;
+  const isLossy =
+    (spec.sharding !== undefined || spec.isDatanode === true) &&
+    (promotion.candidate !== promotion.primary || promotion.acceptLoss) &&
+    !keepsCommits(promotion, spec, record, input.seen);
   // The history may include timelines that failed candidates began before they were abandoned.
   context.change({
     primary: promotion.candidate,
     promotion: null,
     timelines: withTimelines(timelines, report.history ?? []),
+    ...(isLossy && { lossyFailoverAt: new Date(input.date ?? 0).toISOString() }),
   });
   context.changeMember(promotion.candidate, { joined: true, provenIn: term, reinitAttempts: 0 });
   context.tell({

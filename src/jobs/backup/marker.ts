@@ -5,15 +5,25 @@ import { SystemFolder } from '../../backup/repository.ts';
 import { reachShards } from '../../common/client/shards.ts';
 import type { Control } from '../../common/control.ts';
 import { unarchivedDatanodes } from '../../decide/cluster/shards.ts';
-import type { MarksStatus } from '../../model/backups.ts';
-import { activityOf, markMoment, type MarkedNode, type Moment } from '../../sharding/index.ts';
+import type { Mark } from '../../contract/backups.ts';
+import type { LossyFailover, MarksStatus } from '../../model/backups.ts';
+import {
+  activityOf,
+  awaitedBarriers,
+  markMoment,
+  postedMoments,
+  postMoment,
+  type MarkedNode,
+  type Moment,
+} from '../../sharding/index.ts';
 import { toReport } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import type { ScheduleOrders } from './messages.ts';
 import { stateOf } from './state.ts';
 
 const EVERY_MS = 4_000;
-const RETRY_MS = 1_000;
+/** How often it looks for barriers, and tries again after a failure. */
+const POLL_MS = 1_000;
 /** An idle cluster gets a mark this often, because one from before a backup can't be used with it. */
 const IDLE_MS = 300_000;
 /** An attempt fails now and then, for example in a failover. */
@@ -29,8 +39,11 @@ export class Marker {
   readonly #system: SystemFolder;
   readonly #writer: MarkWriter;
   #nodes: { primaries: string; list: MarkedNode[] } | null = null;
-  /** `due` is a time of performance.now(). */
-  #last: { moment: Moment; due: number } | null = null;
+  #last: Mark | null = null;
+  /** The IDs of the posted barriers that it has stored. */
+  readonly #barriers: string[] = [];
+  /** By performance.now(): when it looks for activity next, and when it takes a mark even without. */
+  readonly #due = { look: 0, mark: 0 };
   /** Every commit before this time is in a mark. */
   #markedUntil = 0;
 
@@ -43,16 +56,17 @@ export class Marker {
 
   /** To be called when a backup has ended. */
   markSoon(): void {
-    if (this.#last !== null) this.#last.due = 0;
+    this.#due.mark = 0;
   }
 
   /** Runs until the signal aborts, and never fails. */
   async run(signal: AbortSignal, tell: (news: MarkerNews) => void): Promise<void> {
     // A commit that waits in a former primary would never end.
-    const watch = setInterval(() => this.#closeIfOutdated(), RETRY_MS);
+    const watch = setInterval(() => this.#closeIfOutdated(), POLL_MS);
     signal.addEventListener('abort', () => this.#close());
     let [succeeded, told] = [performance.now(), -Infinity];
     let problem: string | null = null;
+    let failover: string | undefined;
     while (!signal.aborted) {
       const failure = await this.#mark().then(
         () => null,
@@ -61,12 +75,14 @@ export class Marker {
       const now = performance.now();
       if (failure === null) succeeded = now;
       const next: string | null = now - succeeded > PROBLEM_MS ? failure : null;
-      if (next !== problem || now - told > ARCHIVED_MS) {
+      const lossyFailover = this.#lossyFailover;
+      if (next !== problem || lossyFailover?.at !== failover || now - told > ARCHIVED_MS) {
+        failover = lossyFailover?.at;
         const until = await this.#restorableUntil().catch(() => null);
-        tell({ until, problem: (problem = next) });
+        tell({ until, problem: (problem = next), ...(lossyFailover && { lossyFailover }) });
         if (until !== null) told = now;
       }
-      await sleep(failure === null ? EVERY_MS : RETRY_MS, signal);
+      await sleep(problem === null ? POLL_MS : EVERY_MS, signal);
     }
     clearInterval(watch);
     this.#close();
@@ -80,21 +96,49 @@ export class Marker {
         `${unarchived} does not archive its WAL here: run \`pgorbit up\`. It must have no \`archive\` in another place, and a member on a host that may archive`,
       );
     const nodes = await this.#connect();
-    const began = Date.now();
-    const isIdle = (await activityOf(nodes)) === this.#last?.moment.activity;
-    if (!isIdle || performance.now() >= this.#last!.due) {
+    const { sql: gtm } = nodes[0]!;
+    const [began, now, due] = [Date.now(), performance.now(), this.#due];
+    const awaited = await awaitedBarriers(gtm);
+    if (awaited.length === 0 && now < due.look) return;
+    const read = (): ReturnType<typeof postedMoments<Moment & Mark>> =>
+      postedMoments(gtm, this.#barriers);
+    let posted = await read();
+    const isIdle = (await activityOf(nodes)) === posted.at(-1)?.moment.activity;
+    if (!isIdle || awaited.length > 0 || now >= due.mark) {
+      const lossyFailover = this.#lossyFailover;
       const moment = await markMoment(nodes, document.spec.groups[group]!.sharding!.engine);
-      await this.#writer.add({ at: moment.at, groups: moment.groups });
-      this.#last = { moment, due: performance.now() + IDLE_MS };
+      await postMoment(gtm, { ...moment, ...(lossyFailover && { lossyFailover }) }, awaited);
+      due.mark = now + IDLE_MS;
+      posted = await read();
     }
+    for (const { id, barrier, moment } of posted) {
+      const { activity: _, ...mark } = moment;
+      if (barrier !== null) {
+        await this.#writer.addBarrier(mark, barrier);
+        this.#barriers.push(id);
+      } else if (mark.at !== this.#last?.at) {
+        await this.#writer.add(mark);
+        this.#last = mark;
+      }
+    }
+    due.look = now + EVERY_MS - POLL_MS / 2;
     this.#markedUntil = began;
+  }
+
+  get #lossyFailover(): LossyFailover | undefined {
+    const groups = this.#groups;
+    return this.#orders()
+      .status.groups.flatMap(({ name: group, lossyFailoverAt: at }) =>
+        at !== undefined && groups.includes(group) ? { group, at } : [],
+      )
+      .sort((a, b) => b.at.localeCompare(a.at))[0];
   }
 
   /** Null if an archive does not say how far it is complete. */
   async #restorableUntil(): Promise<string | null> {
     if (this.#last === null) return null;
     const times = [this.#markedUntil];
-    for (const [group, { systemIdentifier }] of Object.entries(this.#last.moment.groups)) {
+    for (const [group, { systemIdentifier }] of Object.entries(this.#last.groups)) {
       const { store } = this.#system;
       const folder = SystemFolder.of(store, this.#orders().cluster, group, systemIdentifier);
       times.push((await readComplete(folder))?.at ?? 0);

@@ -21,7 +21,7 @@ import { type Lsn, parseLsn } from '../../system/lsn.ts';
 import type { StoredBackup } from '../stored.ts';
 import { takeOf, type TakeRequest } from './take.ts';
 import type { ClusterState } from '../../common/client/cluster.ts';
-import { Interrupted, type Control, type Progress } from '../../common/control.ts';
+import { Interrupted, SILENT, type Control, type Progress } from '../../common/control.ts';
 import type { ShardServers } from '../../common/shards/servers.ts';
 import { reachShards } from '../../common/client/shards.ts';
 
@@ -99,13 +99,11 @@ const unique = (): string => randomBytes(6).toString('hex');
 
 /** Reports progress for one group. Steps are omitted, because the groups are copied in parallel. */
 const partOf = (progress: Progress, group: string): Progress => ({
-  step: () => undefined,
-  done: () => undefined,
+  ...SILENT,
   detail: (text) => progress.detail(`${group}: ${text}`),
   note: (text) => progress.note(text),
   warn: (text) => progress.warn(text),
   report: (news) => progress.report(news),
-  background: undefined,
 });
 
 /** Returns a barrier: callers wait until `count` have arrived, then share one result of `work`. */

@@ -5,7 +5,12 @@ import { readDescriptions, readTimelines } from '../../backup/holdings.ts';
 import { ifDamaged } from '../../backup/info.ts';
 import { readOwner } from '../../backup/owner.ts';
 import type { SystemFolder } from '../../backup/repository.ts';
-import { type Aim, type Extent, rankRepositories } from '../../backup/restore/ranking.ts';
+import {
+  type Aim,
+  type Extent,
+  rankByMoment,
+  rankRepositories,
+} from '../../backup/restore/ranking.ts';
 import { checkReachable } from '../../backup/restore/reachable.ts';
 import { checkRestorable } from '../../backup/restore/restore.ts';
 import { parseTarget, type Target } from '../../backup/restore/target.ts';
@@ -19,6 +24,7 @@ import { placeOfBackups } from '../repository.ts';
 import { readEach } from '../several.ts';
 import { openPlace, type Selected, type StoredBackup, type StoredOptions } from '../stored.ts';
 import { Replaced } from './replaced.ts';
+import { findSharded } from './sharded.ts';
 
 /** `among` has all that can be read if there is a choice of repositories, and is otherwise null. */
 type Attempt<T> = (selected: Selected, among: Store[] | null) => Promise<T>;
@@ -26,6 +32,8 @@ type Attempt<T> = (selected: Selected, among: Store[] | null) => Promise<T>;
 interface Search extends Aim {
   /** The folder that is meant, if the caller knows it. */
   systemIn?: ((selected: Selected) => SystemFolder) | undefined;
+  /** For a sharded cluster: the time to which this repository would restore it. */
+  momentIn?: (selected: Selected) => Promise<number>;
 }
 
 /** For a target as a person has typed it. */
@@ -61,15 +69,26 @@ export async function inFirstRepository<T>(
   const whose = { cluster: place.cluster, group: options.group };
   const { read, failed } = await readEach(control, place.among, options, async (store) => {
     const selected = { store, whose };
-    const system = search.systemIn?.(selected) ?? (await chooseInSuccession(store, whose));
-    return { ...(await readExtent(system.snapshot())), selected };
+    const [gtm] = (search.momentIn && (await findSharded(control, store, whose, 'latest'))) ?? [];
+    const system =
+      search.systemIn?.(selected) ?? gtm?.system ?? (await chooseInSuccession(store, whose));
+    return { ...(await readExtent(system.snapshot())), selected, isSharded: gtm !== undefined };
   });
   progress.done();
   if (read.length === 0) throw noneReaches(failed);
   for (const [where, error] of failed)
     progress.warn(`${where} is left out, and may have later WAL: ${toReport(error).message}`);
 
-  const { usable, behind } = rankRepositories(read, search);
+  let ranking = rankRepositories(read, search);
+  const isSharded = read.some((one) => one.isSharded);
+  if (read.length > 1 && isSharded) {
+    // The gtm's WAL does not tell: a datanode's may be behind, or the marks of some time may be missing.
+    const moments = await Promise.all(
+      read.map(({ selected }) => search.momentIn!(selected).catch(() => null)),
+    );
+    ranking = rankByMoment(read, moments, search);
+  }
+  const { usable, behind } = ranking;
   const refused = new Map<string, unknown>();
   for (const { where, selected } of usable) {
     try {
@@ -82,7 +101,7 @@ export async function inFirstRepository<T>(
       const [first] = read;
       if (first!.where !== where && !refused.has(first!.where) && behind.has(first!.where))
         progress.note(`${first!.where} is behind: ${behind.get(first!.where)}`);
-      if (search.target === 'latest' && behind.has(where))
+      if ((search.target === 'latest' || isSharded) && behind.has(where))
         progress.warn(`${where} is behind: ${behind.get(where)}`);
       progress.note(`the repository is ${where}`);
       return result;

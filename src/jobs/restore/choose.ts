@@ -17,9 +17,10 @@ import {
 import { chainOf } from '../../backup/verify.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
-import type { Control } from '../../common/control.ts';
+import { SILENT, type Control } from '../../common/control.ts';
 import type { Part } from './marked.ts';
-import { chooseSharded, findSharded } from './sharded.ts';
+import { chooseSharded } from './choose-sharded.ts';
+import { findSharded } from './sharded.ts';
 import { formatMs, formatTime } from '../../common/units.ts';
 import { type Selected, type StoredOptions, openSelected } from '../stored.ts';
 import { shardedRefusal } from '../../decide/cluster/undo.ts';
@@ -45,6 +46,8 @@ export interface Chosen {
   parts: Part[];
   /** A part may have its own, which is then the position of this time in its WAL. */
   target: Target;
+  /** The time that was asked for, if `target` is the last mark before it. */
+  asked?: Target;
   /** The one that `before` has named. */
   mistake?: Mistake;
 }
@@ -62,7 +65,16 @@ export async function chooseRestore(
   const { backup, to = 'latest', timeline, before } = wanted;
   const plain = mayBeName(to) ? null : parseTarget(to, timeline);
   const aim = aimOf(backup, before ?? to, timeline);
-  return inFirstRepository(control, options, aim, async (selected, among) => {
+  const momentIn = async (selected: Selected): Promise<number> => {
+    const { parts, target } = await chooseThere(
+      { ...control, progress: SILENT },
+      selected,
+      wanted,
+      plain,
+    );
+    return target.kind === 'time' ? target.ms : Date.parse(parts[0]!.info.stoppedAt);
+  };
+  return inFirstRepository(control, options, { ...aim, momentIn }, async (selected, among) => {
     const chosen = await chooseThere(control, selected, wanted, plain);
     const part = chosen.parts[0]!;
     // The newest backup of a sharded cluster stands for its present.
@@ -74,7 +86,8 @@ export async function chooseRestore(
         `${where} can't be read, and may know of a cluster that has replaced ${part.info.cluster}: ${toReport(error).message}`,
       );
     await refuseReplaced(control, [...(among ?? [selected.store]), ...read], part, meant);
-    if (among !== null) await requireReach(control, part, chosen.target);
+    for (const one of among === null ? [] : chosen.parts)
+      await requireReach(control, one, one.target ?? chosen.target);
     return chosen;
   });
 }
@@ -110,10 +123,7 @@ async function chooseThere(
     const { info, target } = await chooseIn(control, system, backup, moment);
     return { parts: [{ system, info }], target, mistake };
   }
-  if (parts !== null) {
-    const target = wanted.to === undefined ? null : (plain ?? parseTarget(to, timeline));
-    return chooseSharded(control, parts, backup !== 'latest', target);
-  }
+  if (parts !== null) return chooseSharded(control, parts, wanted, plain);
   const target =
     plain ??
     (await understand(await chooseInSuccession(store, whose, backup), to, timeline, control));

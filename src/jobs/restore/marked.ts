@@ -28,9 +28,9 @@ const OBSTACLES: Record<Obstacle, string> = {
 
 export interface Search {
   /** The last mark that can be restored, with the part of the gtm and then those of the datanodes. */
-  found: { at: number; parts: Part[] } | null;
+  found: { mark: Mark; parts: Part[] } | null;
   /** The last mark of all, if that can't be restored. */
-  skipped: { at: number; why: string } | null;
+  skipped: { mark: Mark; why: string } | null;
 }
 
 /** What one group can be restored to, on the history that the goal means. */
@@ -93,11 +93,13 @@ const folderOf = ({ system, info }: StoredBackup, group: string, mark: Mark): Sy
 /**
  * @param parts those of a backup of the cluster
  * @param isNamed whether no other backup may be used
+ * @param only the one mark that will do
  */
 export async function findMark(
   parts: readonly StoredBackup[],
   isNamed: boolean,
   goal: Goal,
+  only?: Mark,
 ): Promise<Search> {
   const gtm = parts[0]!;
   const reaches = new Map<string, Reach>();
@@ -116,20 +118,18 @@ export async function findMark(
   // The moment of the newest backup is later than any mark from before its end.
   const oldest = isNamed || goal.kind === 'latest' ? Date.parse(gtm.info.stoppedAt) : 0;
   let skipped: Search['skipped'] = null;
-  for await (const mark of marksUpTo(gtm.system, goal.kind === 'time' ? goal.ms : Infinity)) {
-    if (mark.at < oldest) break;
+  const until = goal.kind === 'time' ? goal.ms : Infinity;
+  for await (const mark of only ? [only] : marksUpTo(gtm.system, until)) {
+    if (mark.at < oldest && mark !== only) break;
     const found = await partsFor(mark);
-    if (typeof found !== 'string') return { found: { at: mark.at, parts: found }, skipped };
-    skipped ??= { at: mark.at, why: found };
+    if (typeof found !== 'string') return { found: { mark, parts: found }, skipped };
+    skipped ??= { mark, why: found };
   }
   return { found: null, skipped };
 }
 
-/** Waits for the WAL of the last mark up to a time, as long as the archivers are at work. */
-export async function awaitMark(gtm: StoredBackup, ms: number, signal: AbortSignal): Promise<void> {
-  for await (const mark of marksUpTo(gtm.system, ms)) {
-    const folders = Object.keys(mark.groups).map((group) => folderOf(gtm, group, mark));
-    await Promise.all(folders.map((one) => awaitComplete(one, mark.at, signal)));
-    return;
-  }
+/** Waits for the WAL of a mark, as long as the archivers are at work. */
+export async function awaitMark(gtm: StoredBackup, mark: Mark, signal: AbortSignal): Promise<void> {
+  const folders = Object.keys(mark.groups).map((group) => folderOf(gtm, group, mark));
+  await Promise.all(folders.map((one) => awaitComplete(one, mark.at, signal)));
 }

@@ -3,19 +3,13 @@
  * the gtm and one of each datanode. The label of the gtm's part identifies the whole backup.
  */
 import { SystemFolder, systemsOf, type Whose } from '../../backup/repository.ts';
-import { hasMarks } from '../../backup/marks.ts';
-import { targetIn } from '../../backup/restore/locate.ts';
-import { refuseFuture } from '../../backup/restore/restore.ts';
-import { describeTarget, parseTarget, type Target } from '../../backup/restore/target.ts';
 import type { Store } from '../../backup/store.ts';
 import { chooseInSuccession } from '../../backup/succession.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { labelOf, openSelected, type StoredBackup, type StoredOptions } from '../stored.ts';
 import type { Control } from '../../common/control.ts';
-import { formatMs, formatTime } from '../../common/units.ts';
-import { awaitMark, findMark, type Part } from './marked.ts';
 
-type Parts = [gtm: StoredBackup, ...datanodes: StoredBackup[]];
+export type Parts = [gtm: StoredBackup, ...datanodes: StoredBackup[]];
 
 /**
  * Returns the sharded backups, oldest first, each with its existing parts. The list is empty if a
@@ -78,89 +72,6 @@ export async function findSharded(
   };
   return [gtm, ...gtm.info.sharded!.datanodes.map(partOf)];
 }
-
-/** The WAL of the newest marks may still be on its way. */
-const ARCHIVING_MS = 30_000;
-
-/**
- * Throws `usage`, `target-unreachable`, `backup-damaged`.
- * @param parts a result of findSharded()
- * @param isNamed whether no other backup may be used
- * @param target null if none was named
- */
-export async function chooseSharded(
-  { progress, signal }: Control,
-  parts: Parts,
-  isNamed: boolean,
-  target: Target | null,
-): Promise<{ parts: Part[]; target: Target }> {
-  const [gtm] = parts;
-  const ofBackup = { parts, target: { kind: 'name', name: gtm.info.sharded!.point } as const };
-  if (target?.kind === 'time' && target.timeline === undefined && (await hasMarks(gtm.system))) {
-    await refuseFuture(gtm.system, target);
-    let search = await findMark(parts, isNamed, target);
-    if (search.skipped !== null) {
-      progress.step('wait for the latest WAL');
-      await awaitMark(gtm, target.ms, signal);
-      progress.done();
-      search = await findMark(parts, isNamed, target);
-    }
-    const { found, skipped } = search;
-    const why = skipped && `the moment ${formatTime(skipped.at)} can't be restored: ${skipped.why}`;
-    if (found === null)
-      throw new PgorbitError(
-        'target-unreachable',
-        why ?? `no consistent moment was marked before ${describeTarget(target)}`,
-        {
-          hint: '`pgorbit status` shows what can be restored; without --at, a backup is restored to its own moment',
-        },
-      );
-    if (why !== null) progress.warn(why);
-    progress.note(
-      `the last consistent moment is ${formatTime(found.at)}, ${formatMs(target.ms - found.at)} before the target`,
-    );
-    return atMark(found);
-  }
-  if (target !== null && target.kind !== 'latest' && target.kind !== 'end')
-    throw new PgorbitError(
-      'usage',
-      'a sharded cluster can be restored only to the moment of a backup, or to a time if its manifest has `backup`',
-      {
-        hint: 'leave out --at and --timeline; with --group, a single group is restored to any moment',
-      },
-    );
-  // A backup that is named has all its WAL.
-  if (!isNamed)
-    for (const { system } of parts) await targetIn(system, 'latest', target ?? { kind: 'latest' });
-  if (target?.kind === 'end' || target?.timeline !== undefined) return ofBackup;
-  const search = findMark(parts, isNamed, { kind: 'latest' });
-  if (target === null) {
-    // The backup needs neither marks nor an archive.
-    const { found = null } = (await search.catch(() => null)) ?? {};
-    if (found !== null)
-      progress.warn(
-        `this is the moment of backup ${gtm.info.label}; \`--at latest\` also restores the commits up to ${formatTime(found.at)}`,
-      );
-    return ofBackup;
-  }
-  const { found, skipped } = await search;
-  if (skipped !== null && skipped.at - (found?.at ?? 0) > ARCHIVING_MS)
-    progress.warn(`the moment ${formatTime(skipped.at)} can't be restored: ${skipped.why}`);
-  if (found === null) return ofBackup;
-  progress.note(`the last consistent moment that all archives have is ${formatTime(found.at)}`);
-  return atMark(found);
-}
-
-const atMark = ({
-  at,
-  parts,
-}: {
-  at: number;
-  parts: Part[];
-}): { parts: Part[]; target: Target } => ({
-  parts,
-  target: parseTarget(new Date(at).toISOString()),
-});
 
 /** Finds a backup. For a sharded cluster, returns the gtm's part and the datanodes' parts. */
 export async function findBackup(

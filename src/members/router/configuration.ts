@@ -81,6 +81,7 @@ export function proxyConfig(input: RouterInput): ProxyConfig | null {
           datanodes: group.sharding!.datanodes.filter(input.hasDefinitions),
           isShared: coordinatorsOf(group).length > 1,
           ...(group.usesCitus && { usesCitus: true }),
+          ...(group.backup && { hasMarks: true }),
         }),
     endpoints,
     workers,

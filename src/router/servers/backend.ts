@@ -127,6 +127,8 @@ export class Backend {
    * record, such as the values of currval(); null if there is no such session.
    */
   traces: symbol | null = null;
+  /** False if nothing that can leave traces was sent since they were last removed. */
+  hasRequests = true;
   /** Whether the server process has something that no reset removes, so that it is not shared. */
   isSpent = false;
   /** Identifies the session that the server process has served, if there was only one. */
@@ -222,6 +224,7 @@ export class Backend {
 
   /** Sends messages. Returns false if the server does not keep up. */
   send(bytes: Buffer): boolean {
+    this.hasRequests = true;
     if (this.#corked === null) return this.closed || this.#write(bytes);
     this.#corked.push(bytes);
     return true;
@@ -238,14 +241,23 @@ export class Backend {
    * @returns the rows of all statements, as text
    * @throws UpstreamError with the server's error, and PgorbitError if the connection is lost
    */
-  async run(sql: string): Promise<(string | null)[][]> {
+  async run(sql: string, onNotice?: () => void): Promise<(string | null)[][]> {
     const rows: (string | null)[][] = [];
     // A simple query destroys the unnamed prepared statement.
     this.statements.delete('');
     this.prepared.delete('');
     await this.exchange(query(sql), (type, message) => {
       if (type === 'D') rows.push(parseDataRow(message.subarray(HEAD)));
+      else if (type === 'N') onNotice?.();
     });
+    return rows;
+  }
+
+  /** Like run(), for statements that leave nothing in the session. */
+  runTraceless(sql: string, onNotice?: () => void): Promise<(string | null)[][]> {
+    const { hasRequests } = this;
+    const rows = this.run(sql, onNotice);
+    this.hasRequests = hasRequests;
     return rows;
   }
 
@@ -287,7 +299,7 @@ export class Backend {
     const messages: Buffer[] = (this.#corked = []);
     process.nextTick(() => {
       this.#corked = null;
-      this.send(Buffer.concat(messages));
+      if (!this.closed) this.#write(Buffer.concat(messages));
     });
   }
 

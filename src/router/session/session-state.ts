@@ -165,6 +165,7 @@ export function removeTraces(backend: Backend): void {
   backend
     .run(borrowedName === null ? RESET : `${RESET}; ${setting(borrowedName)}`)
     .catch(() => backend.cut());
+  backend.hasRequests = false;
 }
 
 /**

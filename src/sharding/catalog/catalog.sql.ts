@@ -14,7 +14,7 @@ import {
 import { TOUCHED } from './guards.sql.ts';
 import { VIEW_RIGHTS } from './views.sql.ts';
 
-/** Derives a prepared transaction's identifier from its secret, like gidOf() in transaction.ts. */
+/** Derives a prepared transaction's identifier from its secret, like gidOf() in decisions.ts. */
 const GID = `'pgorbit_' || encode(sha256(convert_to(secret, 'UTF8')), 'hex')`;
 
 /** Keeps pg_dump from dumping the privileges on these relations in pg_catalog. */
@@ -31,13 +31,22 @@ set local client_min_messages = warning;
 set local search_path = pg_catalog, pg_temp;
 
 create table if not exists pg_catalog.pgxc_datanode (node_name name primary key);
+-- Only that of the database postgres is used (commit/mark-board.ts).
+create table if not exists pg_catalog.pgxc_mark (
+  id uuid primary key default gen_random_uuid(),
+  barrier text,
+  pid int4 not null default pg_backend_pid(),
+  -- Unlike jsonb, this keeps the order of the datanodes.
+  moment json
+);
 do $$ begin
   if not has_database_privilege('pgorbit_monitor', current_database(), 'connect') then
     execute format('grant connect on database %I to pgorbit_monitor', current_database());
   end if;
   grant select, update on pg_catalog.pgxc_datanode to pgorbit_monitor;
+  grant select, insert (barrier), delete on pg_catalog.pgxc_mark to pgorbit_monitor;
 exception when undefined_object then null; end $$;
-${markAsBuiltIn(['pgxc_datanode'])}
+${markAsBuiltIn(['pgxc_datanode', 'pgxc_mark'])}
 
 create or replace function pg_catalog.pgxc_pool_reload() returns bool
 language sql set search_path = pg_catalog, pg_temp as $$ select true $$;
@@ -133,11 +142,26 @@ begin
   end if;
 end $$;
 
+-- Like pgxc_commit(), but a transaction that has been rolled back does not fail the others.
+create or replace function pg_catalog.pgxc_commit_all(secrets text[]) returns table (id text, outcome bool)
+language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
+begin
+  lock pg_catalog.pgxc_decision_lock in row share mode;
+  return query insert into pg_catalog.pgxc_transaction as earlier
+    select ${GID}, session_user, true from unnest(secrets) as secret
+    on conflict (gid) do update set commits = earlier.commits returning gid, commits;
+  if current_setting('synchronous_commit') <> 'on' then
+    set local synchronous_commit = on;
+  end if;
+end $$;
+
 create or replace function pg_catalog.pgxc_settle(secret text) returns bool
 language plpgsql security definer set search_path = pg_catalog, pg_temp as $$
 begin
   set local synchronous_commit = on;
-  insert into pgxc_transaction values (${GID}, session_user, false) on conflict do nothing;
+  -- Only a commit that has written something waits for the replicas, which may lack the row.
+  insert into pgxc_transaction as earlier values (${GID}, session_user, false)
+    on conflict (gid) do update set commits = earlier.commits;
   return (select commits from pgxc_transaction where gid = ${GID});
 end $$;
 

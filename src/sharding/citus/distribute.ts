@@ -3,7 +3,7 @@ import type { IntoClause, RangeVar } from 'libpg-query';
 import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
 import { commandComplete } from '../../wire/backend.ts';
 import { runOn } from '../execute/answers.ts';
-import { isSkipped, runClusterCommand } from '../execute/cluster.ts';
+import { isSkipped, markBarrier, runClusterCommand } from '../execute/cluster.ts';
 import type { Context } from '../session/context.ts';
 import { ALL_AS_TEXT } from '../session/exchange.ts';
 import { GTM, notSupported } from '../nodes.ts';
@@ -37,6 +37,8 @@ export async function runCitusCommand(request: Request, context: Context): Promi
   if (command.kind === 'group') throw noChoiceOfNodes();
   context.write(request.opening(null));
   if (command.kind === 'barrier') {
+    // Citus's locks would keep the mark out until the transaction ends.
+    await markBarrier(command.name, context);
     await onGtm(
       `select pg_catalog.citus_create_restore_point(${quoteLiteral(command.name)})`,
       context,

@@ -3,6 +3,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { suiteVersions } from '../../wal/testing/postgres.ts';
 import { GTM } from '../nodes.ts';
 import { RulesCluster } from '../testing/rules-cluster.ts';
+import { awaitedBarriers, postedMoments, postMoment } from './mark-board.ts';
 import { activityOf, markMoment, type MarkedNode } from './mark.ts';
 
 const TABLE = 'create table t (id int) distribute by hash (id)';
@@ -49,6 +50,75 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     await expect.poll(isIdle).toBe(true);
     await run('insert into t values (1)');
     expect(await activityOf(nodes)).not.toBe(activity);
+  });
+
+  it('holds the decisions back while it reads the positions', async () => {
+    const gtm = cluster.shards.sqlOf(GTM);
+    onTestFinished(() => gtm.close());
+    const held = "select mode from pg_locks where relation = 'pgxc_decision_lock'::regclass";
+    let modes: unknown;
+    await mark(nodesWith(async () => (modes = await gtm.query(held))));
+    expect(modes).toEqual([{ mode: 'ExclusiveLock' }]);
+  });
+
+  it('names a session that keeps it from its lock', async () => {
+    await run("begin; select pgxc_commit('left open')");
+    const failure = () => markMoment(nodesWith(), 'postgres').catch(String);
+    await expect
+      .poll(failure, { interval: 500 })
+      .toMatch(/process \d+ of role ann .* keeps a lock/);
+    await run('rollback');
+  });
+
+  it('knows of an index that is being built, and is discarded within DROP DATABASE', async () => {
+    await run(TABLE);
+    const nodes = nodesWith();
+    expect(await mark(nodes)).not.toHaveProperty('unfinished');
+    const writer = await cluster.shards.servers.get('dn2')!.connect();
+    onTestFinished(() => writer.end());
+    await writer.query('begin; lock t in row exclusive mode');
+    const building = run('create index concurrently on t (id)');
+    await cluster.untilBlocked();
+    expect(await mark(nodes)).toHaveProperty('unfinished');
+    const limit = (value: number) =>
+      nodes[0]!.sql.query(
+        `update pg_database set datconnlimit = ${value} where datname = 'template0'`,
+      );
+    await limit(-2);
+    await expect.poll(() => markMoment(nodes, 'postgres').catch(String)).toContain('or dropped');
+    await limit(-1);
+    await writer.query('rollback');
+    await building;
+  });
+
+  it('is what CREATE BARRIER waits for, and is no activity for another marker', async () => {
+    const port = await cluster.shards.addCoordinator({ hasMarks: () => true });
+    const client = await cluster.session({ port });
+    const nodes = nodesWith();
+    const { sql: gtm } = nodes[0]!;
+    const canceled = run("set statement_timeout = '300ms'; create barrier 'late'", client);
+    await expect(canceled).rejects.toMatchObject({ code: '57014' });
+    expect(await awaitedBarriers(gtm)).toEqual([]);
+    let isDone = false;
+    const created = run("set statement_timeout = 0; create barrier 'it''s'", client).then(
+      () => (isDone = true),
+    );
+    await expect.poll(() => awaitedBarriers(gtm)).toHaveLength(1);
+    const awaited = await awaitedBarriers(gtm);
+    await postMoment(gtm, await mark(nodes), []);
+    expect(isDone).toBe(false);
+    await postMoment(gtm, await mark(nodes), awaited);
+    await created;
+    const isIdle = async () => {
+      await postMoment(gtm, await mark(nodes), []);
+      return (await postedMoments(gtm, [])).at(-1)!.moment.activity === (await activityOf(nodes));
+    };
+    await expect.poll(isIdle).toBe(true);
+    expect((await postedMoments(gtm, [])).map(({ barrier }) => barrier)).toEqual(["it's", null]);
+    const reversed = [nodes[0]!, ...nodes.slice(1).toReversed()];
+    await postMoment(gtm, await mark(reversed), []);
+    const { groups } = (await postedMoments(gtm, [])).at(-1)!.moment;
+    expect(Object.keys(groups)).toEqual([GTM, 'dn3', 'dn2', 'dn1']);
   });
 
   it('lets a commit through when it stalls, and is then discarded', async () => {

@@ -5,6 +5,7 @@
 import { MARK_AS_OWN } from '../../engine/own-transaction.ts';
 import type { Sql } from '../../engine/sql.ts';
 import { allEnded } from '../../system/all-ended.ts';
+import { errnoOf } from '../../system/errors.ts';
 import { areListed, type Connect } from '../catalog/servers.ts';
 
 export interface MarkedNode {
@@ -18,6 +19,8 @@ export interface Moment {
   /** Milliseconds since 1970 by the gtm's clock, after all positions were read. */
   at: number;
   groups: Record<string, { systemIdentifier: string; timeline: number; lsn: string }>;
+  /** Present if a statement such as CREATE INDEX CONCURRENTLY may have been under way. */
+  unfinished?: true;
   /** What activityOf() returns for as long as no further transaction ends. */
   activity: string;
 }
@@ -35,14 +38,29 @@ const DECISIONS = {
 };
 const LOGINS = `select datname::text as name, pg_stat_get_db_sessions(oid)::text as count from pg_database order by 1`;
 const IN_USE = `select distinct datname::text as name from pg_stat_activity
-  where backend_type = 'client backend' and datname is not null`;
-const DEFINING = `select from pg_locks where relation = 'pg_catalog.pgxc_datanode'::regclass and mode = 'RowShareLock'`;
+  where backend_type !~ 'autovacuum|walsender|Citus Maintenance' and datname is not null`;
+/**
+ * The statements that take effect on one node after the other. The default engine holds a lock meanwhile,
+ * and its session on the gtm may be idle. Citus has no such lock.
+ */
+const UNFINISHED = String.raw`
+with defining as (select from pg_locks where relation = 'pg_catalog.pgxc_datanode'::regclass and mode = 'RowShareLock'),
+  statements as (select query from pg_stat_activity
+    where pid <> pg_backend_pid() and (state = 'active' or exists (table defining)))
+select exists (table defining) or exists (select from statements where query ~* '\m(create|drop)\s+database\M') as "ofDatabase",
+  exists (select from statements
+    where query ~* '\m(index|partition)\s.*\mconcurrently\M|\m(create|drop)\s+tablespace\M') as other`;
+const HOLDERS = `select format('process %s of role %s in database %s', pid, usename, datname) as holder
+  from pg_locks join pg_stat_activity using (pid)
+  where relation = $1::regclass and datname = current_database() and granted and mode <> 'AccessShareLock'
+    and state_change < now() - interval '1 s'`;
+const LOCK_NOT_AVAILABLE = '55P03';
 const SNAPSHOT = 'select pg_current_snapshot()::text as snapshot';
 
 const positionQuery = (listed: string): string => `
 ${SNAPSHOT}, lsn::text, pg_walfile_name(lsn) as segment, pg_backend_pid() as pid,
   ceil(extract(epoch from clock_timestamp()) * 1000)::float8 as at, ${listed}::text[] as listed,
-  (select md5(string_agg(datname, ',' order by datname)) from pg_database) as databases
+  (select md5(string_agg(datname || (datconnlimit = -2), ',' order by datname)) from pg_database) as databases
 from pg_current_wal_insert_lsn() as lsn`;
 
 interface Position {
@@ -89,10 +107,20 @@ class DecisionLocks {
   }
 
   take(): Promise<unknown> {
-    return this.#each(
-      ({ sql, table }) =>
-        table && sql.query(`${BEGIN}; lock pg_catalog.${table} in exclusive mode`),
-    );
+    return this.#each(async ({ sql, table }) => {
+      if (table === null) return;
+      try {
+        await sql.query(`${BEGIN}; lock pg_catalog.${table} in exclusive mode`);
+      } catch (error) {
+        if (errnoOf(error) !== LOCK_NOT_AVAILABLE) throw error;
+        await sql.query('rollback');
+        const [found] = await sql.query<{ holder: string }>(HOLDERS, [`pg_catalog.${table}`]);
+        if (found === undefined) throw error;
+        throw new Error(`on ${this.#node.name}, ${found.holder} keeps a lock on ${table}`, {
+          cause: error,
+        });
+      }
+    });
   }
 
   /** A savepoint fails in a session that has been opened again, and so has lost its lock. */
@@ -137,7 +165,7 @@ export async function markMoment(
   nodes: readonly MarkedNode[],
   engine: keyof typeof DECISIONS,
 ): Promise<Moment> {
-  const positions = await readPositions(nodes, engine);
+  const { positions, isUnfinished } = await readPositions(nodes, engine);
   const ends = await allEnded(nodes.map((node, i) => makeDurable(node, positions[i]!)));
   const groups = nodes.map(({ name }, i) => {
     const { lsn, segment } = positions[i]!;
@@ -149,19 +177,25 @@ export async function markMoment(
     const [xmax, running] = withoutXmin(snapshot).split(':');
     return ends[i]!.xid === xmax ? `${BigInt(xmax) + 1n}:${running}` : 'unknown';
   });
-  return { at: positions[0]!.at, groups: Object.fromEntries(groups), activity: activity.join(' ') };
+  return {
+    at: positions[0]!.at,
+    groups: Object.fromEntries(groups),
+    ...(isUnfinished && { unfinished: true }),
+    activity: activity.join(' '),
+  };
 }
 
 async function readPositions(
   nodes: readonly MarkedNode[],
   engine: keyof typeof DECISIONS,
-): Promise<Position[]> {
+): Promise<{ positions: Position[]; isUnfinished: boolean }> {
   const [gtm, ...datanodes] = nodes as [MarkedNode, ...MarkedNode[]];
   const locks = (engine === 'citus' ? nodes : [gtm]).map((one) => new DecisionLocks(one, engine));
-  const isDefining = async (): Promise<boolean> => (await gtm.sql.query(DEFINING)).length > 0;
+  const unfinished = (): Promise<{ ofDatabase: boolean; other: boolean }> =>
+    rowOf(gtm.sql, UNFINISHED);
   try {
     await allEnded(locks.map((one) => one.connect()));
-    const wasDefining = await isDefining();
+    const before = await unfinished();
     await allEnded(locks.map((one) => one.take()));
     const others = await Promise.all(
       datanodes.map(({ sql }) => rowOf<Position>(sql, positionQuery("'{}'"))),
@@ -172,9 +206,10 @@ async function readPositions(
     const names = datanodes.map(({ name }) => name);
     if (!areListed(names, own.listed)) throw new Error('a datanode is being added or removed');
     const differ = others.some(({ databases }) => databases !== own.databases);
-    if (differ && (wasDefining || (await isDefining())))
+    const after = await unfinished();
+    if (differ && (before.ofDatabase || after.ofDatabase))
       throw new Error('a database is being created or dropped');
-    return [own, ...others];
+    return { positions: [own, ...others], isUnfinished: before.other || after.other };
   } finally {
     await allEnded(locks.map((one) => one.close()));
   }

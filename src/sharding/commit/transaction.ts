@@ -3,7 +3,7 @@
  * than one node is committed in two phases: each datanode prepares it, the gtm records the
  * decision, and the datanodes commit.
  */
-import { hash, randomUUID } from 'node:crypto';
+import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Backend, TransactionStatus } from '../../router/servers/backend.ts';
 import { NO_STATE, type SessionState } from '../../router/session/session-state.ts';
@@ -14,7 +14,8 @@ import { query } from '../../wire/frontend.ts';
 import { ClientError } from '../../wire/server.ts';
 import { GTM, isConnectionLost, rolledBack, unknownIfLost } from '../nodes.ts';
 import type { Barrier } from './barrier.ts';
-import { GID_PREFIX, type Commits, type Progress, type Reader } from './commits.ts';
+import type { Commits, Progress, Reader } from './commits.ts';
+import { commitDecision, gidOf, type Decisions } from './decisions.ts';
 import { publishMoves, type Move } from './moves.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import type { OutputStyle } from '../execute/exact-text.ts';
@@ -22,15 +23,13 @@ import type { Connections, Nodes } from '../session/connections.ts';
 import type { Interrupts } from '../session/interrupts.ts';
 import type { Line } from '../session/line.ts';
 
-/** Returns the identifier of the transaction whose outcome pgxc_commit(secret) records. */
-export const gidOf = (secret: string): string => GID_PREFIX + hash('sha256', secret);
-
 /** What a transaction uses of its coordinator. */
 export interface Surroundings extends Pick<Reader, 'hasCommitted'> {
   connections: Connections;
   barrier: Barrier;
   /** Null with Citus, which commits distributed transactions itself. */
   commits: Commits | null;
+  decisions: Decisions;
 }
 
 const ANY_KEYS: Reader['keys'] = () => null;
@@ -44,9 +43,12 @@ select from pg_catalog.pg_lock_status() where locktype operator(pg_catalog.=) 'a
 /** The connections with which a commit is finished must not wait for those of other sessions. */
 const URGENT = { state: NO_STATE, isUrgent: true };
 const RETRY_MS = 50;
+/** A failover must not lose a prepared transaction, whatever the session has set. */
+const DURABLY = 'set local synchronous_commit = on';
 /** SQLSTATE undefined_object: recovery.ts has already finished the prepared transaction. */
 const UNDEFINED_OBJECT = '42704';
-const UNIQUE_VIOLATION = '23505';
+/** SQLSTATEs unique_violation and query_canceled. A cancel can fail a query after its commit. */
+const MAY_BE_DECIDED = /^(?:23505|57014)$/;
 
 export class Transaction {
   status: TransactionStatus = 'I';
@@ -86,6 +88,7 @@ export class Transaction {
   readonly #interrupts: Interrupts;
   readonly #barrier: Barrier;
   readonly #commits: Commits | null;
+  readonly #decisions: Decisions;
   readonly #reader: Reader;
   /** The datanodes that have finished the commits that the current statement has to see. */
   #caughtUp: string[] = [];
@@ -105,7 +108,8 @@ export class Transaction {
   #hasApplied = false;
   #isCommitting = false;
 
-  constructor({ connections, barrier, commits, hasCommitted }: Surroundings) {
+  constructor({ connections, barrier, commits, decisions, hasCommitted }: Surroundings) {
+    this.#decisions = decisions;
     this.#commits = commits;
     this.#reader = { keys: ANY_KEYS, hasCommitted, pause: (ms) => this.pause(ms) };
     this.connections = connections;
@@ -588,7 +592,8 @@ export class Transaction {
     const nodes = datanodes.map(({ node }) => node);
     const progress = this.#commits!.begin(gid, nodes, this.#writtenKeys);
     try {
-      await this.#prepare(datanodes, gid);
+      const preparing = this.#prepare(datanodes, gid);
+      await (this.has(GTM) ? preparing : this.#decisions.gather(preparing));
       await this.#barrier.runDistributed(async () => {
         progress.deciding();
         await this.#decide(secret, gtm, datanodes);
@@ -601,7 +606,7 @@ export class Transaction {
 
   async #prepare(datanodes: readonly Line[], gid: string): Promise<void> {
     const prepared = await Promise.allSettled(
-      datanodes.map(({ backend }) => backend.run(`prepare transaction '${gid}'`)),
+      datanodes.map(({ backend }) => backend.run(`${DURABLY}; prepare transaction '${gid}'`)),
     );
     const failed = prepared.find((one) => one.status === 'rejected');
     if (failed !== undefined) {
@@ -617,26 +622,27 @@ export class Transaction {
 
   /** Records on the gtm that the transaction is committed. This decides its outcome. */
   async #decide(secret: string, gtm: Backend, datanodes: readonly Line[]): Promise<void> {
-    const begin = this.has(GTM) ? '' : 'begin read write; ';
-    try {
-      await gtm.run(
-        `${begin}set local statement_timeout = 0; select pg_catalog.pgxc_commit('${secret}'); commit`,
-      );
-    } catch (error) {
-      await gtm.run('rollback').catch(() => gtm.close());
-      // The gtm may have recorded the decision before it stopped. Its new primary then has the
-      // record.
-      if (!(error instanceof UpstreamError) && (await this.#isDecided(secret))) return;
-      await Promise.all(
-        datanodes.map((line) =>
-          line.backend.run(`rollback prepared '${gidOf(secret)}'`).catch(() => undefined),
-        ),
-      );
-      // A unique violation means that the commit took so long that recovery.ts has recorded a
-      // rollback.
-      if (error instanceof UpstreamError && error.state !== UNIQUE_VIOLATION) throw error;
-      throw rolledBack();
-    }
+    let refusal: UpstreamError | null = null;
+    let decision = this.has(GTM) ? 'alone' : await this.#decisions.record(secret, gtm);
+    if (decision === 'alone')
+      try {
+        const begin = this.has(GTM) ? '' : 'begin read write; ';
+        if (await commitDecision(gtm, begin, `select pg_catalog.pgxc_commit('${secret}')`)) return;
+        decision = 'unknown';
+      } catch (error) {
+        await gtm.run('rollback').catch(() => gtm.close());
+        if (error instanceof UpstreamError && !MAY_BE_DECIDED.test(error.state)) refusal = error;
+        decision = refusal === null ? 'unknown' : 'rollback';
+      }
+    // The gtm may have recorded the decision before it stopped. Its new primary then has the record.
+    if (decision === 'commit' || (decision === 'unknown' && (await this.#isDecided(secret))))
+      return;
+    await Promise.all(
+      datanodes.map((line) =>
+        line.backend.run(`rollback prepared '${gidOf(secret)}'`).catch(() => undefined),
+      ),
+    );
+    throw refusal ?? rolledBack();
   }
 
   /**

@@ -9,7 +9,7 @@ import { sleep } from '../../system/lifecycle.ts';
 import { SEED, seeded } from '../../system/testing/random.ts';
 import { suiteVersions } from '../../wal/testing/postgres.ts';
 import { TestShards } from '../testing/test-shards.ts';
-import { gidOf } from './transaction.ts';
+import { gidOf } from './decisions.ts';
 import { GTM } from '../nodes.ts';
 
 /** With MODULO, the keys 0, 1 and 2 are on dn1, dn2 and dn3. */

@@ -1,7 +1,7 @@
 /** Executes the statements that only Postgres-XC has, such as CREATE NODE and EXECUTE DIRECT. */
 import { quoteLiteral } from '../../engine/quote.ts';
 import { ClientError } from '../../wire/server.ts';
-import { commandComplete } from '../../wire/backend.ts';
+import { commandComplete, noticeResponse } from '../../wire/backend.ts';
 import type { Context } from '../session/context.ts';
 import { define } from './define.ts';
 import { redistribute } from './redistribute.ts';
@@ -30,6 +30,7 @@ export async function runClusterCommand(request: Request, context: Context): Pro
       return done(`${command.action} NODE`);
     case 'barrier':
       await createBarrier(command.name, context);
+      await markBarrier(command.name, context);
       return done('BARRIER');
     case 'group': {
       database.checkDatanodes(command.nodes);
@@ -158,4 +159,22 @@ async function createBarrier(name: string, context: Context): Promise<void> {
       },
     );
   }
+}
+
+/** The barrier of a backup, which holds the decisions back itself, and needs no mark. */
+const OF_BACKUP = /^pgorbit_[\da-f]{12}$/;
+
+/** Makes a barrier the name of a mark, for `pgorbit restore --at`. */
+export async function markBarrier(name: string, context: Context): Promise<void> {
+  if (OF_BACKUP.test(name)) return;
+  await requireSuperuser('CREATE BARRIER', context);
+  if (await context.markBarrier(name, (ms) => context.transaction.pause(ms))) return;
+  context.write(
+    noticeResponse({
+      severity: 'WARNING',
+      code: '01000',
+      message: `the cluster cannot be restored to barrier "${name}", because no moment could be marked`,
+      hint: '"pgorbit status" shows why. Create the barrier again afterwards.',
+    }),
+  );
 }

@@ -86,7 +86,7 @@ export class Connections implements LineHolder {
     this.#tracker.senderPid = clientPid;
     this.nodes = nodes;
     this.#tenant = tenant;
-    this.#tracker.clean(gtm);
+    this.#clean(gtm);
     this.#take(gtm);
   }
 
@@ -177,7 +177,7 @@ export class Connections implements LineHolder {
   async #restore(backend: Backend): Promise<boolean> {
     const tracker = this.#tracker;
     try {
-      tracker.clean(backend);
+      this.#clean(backend);
       const missing = tracker.hasLostUnchecked ? await tracker.reviewLoss(backend) : null;
       if (missing !== null) throw stateLost(missing);
       if (backend.state !== tracker.state) await restoreState(backend, tracker.state);
@@ -188,6 +188,12 @@ export class Connections implements LineHolder {
       if (!hasStopped && !tracker.needsNewProcess) throw error;
     }
     return !backend.closed;
+  }
+
+  /** Each write is noted for the gtm's connection, but most never reach it. */
+  #clean(gtm: Backend): void {
+    if (!gtm.hasRequests) gtm.traces = null;
+    this.#tracker.clean(gtm);
   }
 
   #take(gtm: Backend): Line {

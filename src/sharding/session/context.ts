@@ -63,6 +63,8 @@ export interface Context {
   holdDatanodes(): Promise<void>;
   /** Has the agents make a member the primary of its group, in the name of the session's user. */
   switchOver(group: string, member: string): Promise<void>;
+  /** Gives a barrier a mark, if the cluster has marks. Resolves to false if none was taken. */
+  markBarrier(name: string, pause: (ms: number) => Promise<void>): Promise<boolean>;
   /** Returns a new name for a temporary table. */
   newName(): string;
 }

@@ -86,6 +86,24 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect((await inTurns(sessions, 'month', () => month)).join('')).toBe('12121212');
   });
 
+  it('sessions that take turns have the gtm reset only after they have used it', async () => {
+    await run('create table t (id int); create sequence s');
+    const port = await cluster.shards.addCoordinator({ connections: 2 });
+    const sessions: Client[] = [];
+    for (let i = 0; i < 4; i += 1)
+      sessions.push(await cluster.session({ port, application_name: 'turns' }));
+    const lastRequest = async (): Promise<string> => {
+      for (const one of [...sessions, ...sessions]) await run('insert into t values (1)', one);
+      const sql = "select max(query_start) from pg_stat_activity where application_name = 'turns'";
+      return cluster.shards.servers.get('gtm')!.value(sql);
+    };
+    await lastRequest();
+    expect(await lastRequest()).toBe(await lastRequest());
+    await run("insert into t values (nextval('s'))", sessions[0]);
+    for (const one of sessions.slice(1))
+      await expect(run("select currval('s')", one)).rejects.toMatchObject({ code: '55000' });
+  });
+
   it('a query that has waited for a new column returns it', async () => {
     await run('create table t (id int); insert into t values (1), (2)');
     const reader = await cluster.session();

@@ -26,6 +26,7 @@ import { ClientError } from '../../wire/server.ts';
 import type { Barrier } from '../commit/barrier.ts';
 import { ClientStream, type Message } from './client-stream.ts';
 import type { Commits } from '../commit/commits.ts';
+import type { Decisions } from '../commit/decisions.ts';
 import { Connections, type Nodes, type Tenant } from './connections.ts';
 import type { Context } from './context.ts';
 import type { Database } from '../catalog/database.ts';
@@ -45,7 +46,7 @@ import { Transaction } from '../commit/transaction.ts';
 import { GTM, isConnectionLost, rolledBack } from '../nodes.ts';
 import type { DatanodeLock } from '../catalog/datanode-lock.ts';
 
-export interface SessionOptions extends Pick<Context, 'signal'> {
+export interface SessionOptions extends Pick<Context, 'signal' | 'markBarrier'> {
   client: DetachedSocket;
   meter: Meter;
   /** The process ID that the client has been told. */
@@ -55,6 +56,7 @@ export interface SessionOptions extends Pick<Context, 'signal'> {
   nodes: Nodes;
   barrier: Barrier;
   commits: Commits | null;
+  decisions: Decisions;
   /** Whether the session with this ID waits for a lock on any node. */
   waitsForLock(id: string): Promise<boolean>;
   database: Database;
@@ -123,7 +125,13 @@ export class Session implements ClientSession, Waiting {
     };
     const connections = new Connections(nodes, owner, gtm, options.pid);
     const hasCommitted = (gids: readonly string[]): Promise<boolean> => database.hasCommitted(gids);
-    const transaction = new Transaction({ connections, barrier, commits, hasCommitted });
+    const transaction = new Transaction({
+      connections,
+      barrier,
+      commits,
+      decisions: options.decisions,
+      hasCommitted,
+    });
     this.#connections = connections;
     this.#interrupts = connections.interrupts;
     this.#transaction = transaction;
@@ -177,6 +185,7 @@ export class Session implements ClientSession, Waiting {
         this.#interrupts.during(datanodeLock.take(this), () => this.#releaseDatanodes()),
       sessionChanged: () => view.changed(),
       switchOver: options.switchOver,
+      markBarrier: options.markBarrier,
       newName: () => `pgorbit_${(this.#names += 1)}`,
     };
     this.#executor = engine.executor(context, view);

@@ -38,7 +38,7 @@ const SETTINGS = {
 const CITUS = withCitus({ 'citus.node_conninfo': 'sslmode=disable', max_connections: '150' });
 
 export type CoordinatorChoices = Partial<
-  Pick<CoordinatorOptions, 'isShared' | 'isEventual' | 'connections'>
+  Pick<CoordinatorOptions, 'isShared' | 'isEventual' | 'connections' | 'hasMarks'>
 >;
 
 export class TestShards {
@@ -108,6 +108,7 @@ export class TestShards {
     isShared = false,
     isEventual = false,
     connections = 50,
+    hasMarks = () => false,
   }: CoordinatorChoices): Promise<number> {
     const pools = new Map<string, Servers>();
     for (const name of [...this.servers.keys()].sort()) {
@@ -137,6 +138,7 @@ export class TestShards {
       connections,
       isShared,
       isEventual,
+      hasMarks,
       switchOver: () => Promise.reject(new Error('these servers have no agents')),
       citus: this.#usesCitus ? { waitMs: 20_000 } : undefined,
       connect: connectAsPostgres,

@@ -48,7 +48,8 @@ export async function attachBySnapshot(
     if (shared !== undefined) return shared;
     member.nowDoing(`waiting for a checkpoint of ${upstream.member}`);
     const isCheckpointed =
-      order.checkpoint === 'fast' && (await inSession(member.connections.to(upstream), tryCheckpoint));
+      order.checkpoint === 'fast' &&
+      (await inSession(member.connections.to(upstream), tryCheckpoint));
     if (!isCheckpointed) await server.commitNothing();
     checkpoint = member.now() - started;
     member.nowDoing('taking a snapshot');

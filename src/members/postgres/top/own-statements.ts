@@ -26,11 +26,13 @@ export const OWN_STATEMENTS: readonly string[] = [
   ...['search_path', 'lock_timeout', 'jit', 'statement_timeout', 'pgorbit.%'].map(
     (name) => `set local ${name} = %`,
   ),
+  ...['client_min_messages', 'synchronous_commit'].map((name) => `set local ${name} = %`),
   ...['savepoint', 'release', 'rollback to'].map((command) => `${command} pgorbit%`),
   // Distributed transactions.
   'select',
   'select pg_catalog.format_type($%)',
   'select pg_catalog.pgxc_commit(%',
+  'select * from pg_catalog.pgxc_commit_all(%',
   'select pg_catalog.pgxc_settle(%',
   'select gid from pg_catalog.pg_prepared_xact()',
   'select from pg_catalog.pg_lock_status() where locktype operator(%',
