@@ -29,6 +29,7 @@ const BENCHES: Record<string, () => Promise<{ bench: Bench }>> = {
   up: () => import('./up.ts'),
   upgrade: () => import('./upgrade.ts'),
   scale: () => import('./scale.ts'),
+  'scale-out': () => import('./scale-out.ts'),
   size: () => import('./size.ts'),
   router: () => import('./router.ts'),
   'router-failover': () => import('./router-failover.ts'),

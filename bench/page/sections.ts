@@ -260,6 +260,21 @@ export const SECTIONS: Record<string, Section> = {
       { by: { 'per second': 'load' }, cells: beside('rate', 'way', 'cluster', 'one server') },
     ],
   },
+  'scale-out': {
+    command: 'scale-out',
+    tables: [
+      {
+        by: { load: 'load', with: 'way' },
+        cells: {
+          'per second': of('rate'),
+          'gtm, µs': of('gtm'),
+          'datanodes, µs': of('datanodes'),
+          'coordinators, µs': of('coordinators'),
+          'servers, µs': of('servers'),
+        },
+      },
+    ],
+  },
   ageing: {
     command: 'ageing',
     rounds: 1,

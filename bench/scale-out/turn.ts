@@ -1,0 +1,63 @@
+/** Runs pgbench once, and measures its rate and the processor time of each node. */
+import { sleep } from '../../src/system/lifecycle.ts';
+import { mustRun } from '../../test/support/program.ts';
+import type { BenchContext, Row } from '../lib/bench.ts';
+import { tool } from '../lib/pgbench.ts';
+import { cpuSecondsWithChildren, familyOf } from '../lib/proc.ts';
+import { significant } from '../lib/stats.ts';
+import { canShare, limit, SHARE } from './shares.ts';
+
+export interface Node {
+  /** The name of the column with the microseconds that all nodes of this kind need for a transaction. */
+  kind: 'gtm' | 'datanodes' | 'coordinators' | 'servers';
+  pid: number;
+}
+
+export interface Turn {
+  /** Each gets a pgbench with these clients. */
+  uris: readonly string[];
+  clients: number;
+  args: readonly string[];
+  nodes: readonly Node[];
+  isShared?: boolean;
+}
+
+const secondsOf = ({ pid }: Node): number =>
+  familyOf(pid).reduce((sum, one) => sum + cpuSecondsWithChildren(one), 0);
+
+/** The mean of the progress reports that lie between two times in seconds since 1970. */
+function rateBetween(stderr: string, from: number, to: number): number {
+  const rates = [...stderr.matchAll(/^progress: ([\d.]+) s, ([\d.]+) tps/gm)]
+    .filter(([, at]) => Number(at) - 1 >= from && Number(at) <= to)
+    .map(([, , rate]) => Number(rate));
+  if (rates.length === 0) throw new Error(`pgbench has reported no progress: ${stderr}`);
+  return rates.reduce((sum, rate) => sum + rate, 0) / rates.length;
+}
+
+/** The clients connect, and Node's compiler warms up, before the nodes are limited. */
+export async function measure({ quick }: BenchContext, turn: Turn): Promise<Row> {
+  const { uris, clients, args, nodes, isShared = false } = turn;
+  const [warmUp, seconds] = quick ? [3, 3] : [5, 8];
+  const options = ['-n', '-Mprepared', '-P1', '--progress-timestamp', `-T${warmUp + seconds + 1}`];
+  const running = Promise.all(
+    // Without setsid, pgbench would share one scheduling group with this process.
+    uris.map((uri) =>
+      mustRun('setsid', ['--wait', tool('pgbench'), ...options, `-c${clients}`, ...args, uri]),
+    ),
+  );
+  await Promise.race([running, sleep(warmUp * 1000)]);
+  const lift = isShared && canShare() ? limit(nodes.map(({ pid }) => pid)) : null;
+  const [before, from] = [nodes.map(secondsOf), Date.now() / 1000];
+  await sleep(seconds * 1000);
+  const [after, to] = [nodes.map(secondsOf), Date.now() / 1000];
+  await lift?.();
+  const rate = (await running).reduce((sum, { stderr }) => sum + rateBetween(stderr, from, to), 0);
+  const cores = nodes.map((_, i) => (after[i]! - before[i]!) / (to - from));
+  const times = nodes.map(({ kind }) => {
+    const all = cores.reduce((sum, one, i) => sum + (nodes[i]!.kind === kind ? one : 0), 0);
+    return [kind, significant((all / rate) * 1e6)] as const;
+  });
+  // Without limits, the busiest node shows what the share would allow.
+  const factor = isShared && lift === null ? SHARE / Math.max(...cores) : 1;
+  return { rate: significant(rate * factor, 4), ...Object.fromEntries(times) };
+}
