@@ -92,7 +92,7 @@ function manifestOf({ firstPort, folder }: TestCluster, shape: Shape): string {
   const group = (name: string, more: object = {}): object => ({
     storage: 'local',
     settings: SETTINGS,
-    members: { [`${name}_1`]: { role: 'primary' } },
+    members: { [`${name}-1`]: { role: 'primary' } },
     ...(shape.keeps === 'archives' && { archive: to }),
     ...more,
   });

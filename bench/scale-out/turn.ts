@@ -1,6 +1,7 @@
 /** Runs pgbench once, and measures its rate and the processor time of each node. */
 import { sleep } from '../../src/system/lifecycle.ts';
-import { mustRun } from '../../test/support/program.ts';
+import { cleanUpWith } from '../../test/support/cleanup.ts';
+import { startProgram, type Running } from '../../test/support/program.ts';
 import type { BenchContext, Row } from '../lib/bench.ts';
 import { tool } from '../lib/pgbench.ts';
 import { cpuSecondsWithChildren, familyOf } from '../lib/proc.ts';
@@ -34,24 +35,36 @@ function rateBetween(stderr: string, from: number, to: number): number {
   return rates.reduce((sum, rate) => sum + rate, 0) / rates.length;
 }
 
+/** Resolves when all its clients have connected, which can take many seconds. */
+function untilWorking({ child, ended }: Running): Promise<void> {
+  return new Promise((resolve, reject) => {
+    child.stderr!.on('data', (text: string) => / s, [1-9][\d.]* tps/.test(text) && resolve());
+    void ended.then(({ stderr }) => reject(new Error(`pgbench has ended: ${stderr}`)));
+  });
+}
+
 /** The clients connect, and Node's compiler warms up, before the nodes are limited. */
 export async function measure({ quick }: BenchContext, turn: Turn): Promise<Row> {
   const { uris, clients, args, nodes, isShared = false } = turn;
-  const [warmUp, seconds] = quick ? [3, 3] : [5, 8];
-  const options = ['-n', '-Mprepared', '-P1', '--progress-timestamp', `-T${warmUp + seconds + 1}`];
-  const running = Promise.all(
-    // Without setsid, pgbench would share one scheduling group with this process.
-    uris.map((uri) =>
-      mustRun('setsid', ['--wait', tool('pgbench'), ...options, `-c${clients}`, ...args, uri]),
-    ),
+  const [warmUp, seconds] = quick ? [1, 3] : [4, 8];
+  const options = ['-n', '-Mprepared', '-P1', '--progress-timestamp', '-T300', `-c${clients}`];
+  // Without setsid, pgbench would share one scheduling group with this process.
+  const running = uris.map((uri) =>
+    startProgram('setsid', [tool('pgbench'), ...options, ...args, uri]),
   );
-  await Promise.race([running, sleep(warmUp * 1000)]);
+  const stop = cleanUpWith(async () => void (await Promise.all(running.map((one) => one.stop()))));
+  await Promise.all(running.map(untilWorking));
+  await sleep(warmUp * 1000);
   const lift = isShared && canShare() ? limit(nodes.map(({ pid }) => pid)) : null;
   const [before, from] = [nodes.map(secondsOf), Date.now() / 1000];
   await sleep(seconds * 1000);
   const [after, to] = [nodes.map(secondsOf), Date.now() / 1000];
   await lift?.();
-  const rate = (await running).reduce((sum, { stderr }) => sum + rateBetween(stderr, from, to), 0);
+  await stop();
+  const ends = await Promise.all(running.map(({ ended }) => ended));
+  const failed = ends.find(({ stderr }) => /pgbench: error|, [1-9]\d* failed/.test(stderr));
+  if (failed !== undefined) throw new Error(`pgbench has failed: ${failed.stderr}`);
+  const rate = ends.reduce((sum, { stderr }) => sum + rateBetween(stderr, from, to), 0);
   const cores = nodes.map((_, i) => (after[i]! - before[i]!) / (to - from));
   const times = nodes.map(({ kind }) => {
     const all = cores.reduce((sum, one, i) => sum + (nodes[i]!.kind === kind ? one : 0), 0);
