@@ -11,9 +11,10 @@ test.skipIf(!citus)(`a copy reaches no node of Citus${citus ? '' : ` (${NO_CITUS
   onTestFinished(() => shards.stop());
   const connect = (database: string) => shards.sqlOf('gtm', database);
   await inSession(connect('postgres'), async (sql) => {
+    const reached =
+      'select distinct citus_check_connection_to_node(nodename, nodeport) as is from pg_dist_node';
+    expect(await sql.query(reached)).toEqual([{ is: true }]);
     await forgetCitusAddresses(sql, connect);
-    expect(await sql.query("select success from run_command_on_workers('select 1')")).toEqual([
-      { success: false },
-    ]);
+    expect(await sql.query(reached)).toEqual([{ is: false }]);
   });
 });
