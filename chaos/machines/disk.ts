@@ -82,11 +82,15 @@ export class Disk {
       await writeFile(`/sys/fs/ext4/${device}/trigger_fs_error`, 'an injected fault');
   }
 
-  /** Drops everything that was not flushed, and fails all further access. */
-  async shutDown(): Promise<void> {
+  /**
+   * Drops everything that was not flushed, and fails all further access.
+   * @param mayFlush whether it is no error if that fails, as it does without xfs_io
+   */
+  async shutDown({ mayFlush = false } = {}): Promise<void> {
     const ended = await this.#onOwn('xfs_io', '-x', '-c', 'shutdown');
     await this.thaw();
-    if (ended !== null && ended.code !== 0) throw new Error(`xfs_io failed: ${ended.stderr}`);
+    if (ended !== null && ended.code !== 0 && !mayFlush)
+      throw new Error(`xfs_io failed: ${ended.stderr}`);
   }
 
   /** Waits until the loop device is free, since another mount would get the same file system. */

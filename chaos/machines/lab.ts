@@ -31,13 +31,9 @@ import { Place, Switch, type Undo } from './network.ts';
 
 const PREFIX = 'pgorbit-lab-';
 const PLAN_FILE = 'lab.json';
-const PACKAGES = {
-  ip: 'iproute2',
-  nft: 'nftables',
-  nsenter: 'util-linux',
-  'mkfs.ext4': 'e2fsprogs',
-  xfs_io: 'xfsprogs',
-};
+const PACKAGES = { ip: 'iproute2', nsenter: 'util-linux', 'mkfs.ext4': 'e2fsprogs' };
+/** These block traffic and cut the power. */
+const FOR_FAULTS = { nft: 'nftables', xfs_io: 'xfsprogs' };
 
 export interface LabOptions {
   /** They get the addresses 10.83.0.1, 10.83.0.2 and so on, and the host names NAME.lab. */
@@ -57,15 +53,16 @@ interface Plan extends Required<LabOptions> {
 }
 
 /** Why this computer can't run a lab, or null. */
-export async function whyNoLab(): Promise<string | null> {
+export async function whyNoLab({ hasFaults = true } = {}): Promise<string | null> {
   if (process.getuid?.() !== 0) return 'the machines of a lab need root';
   if (`${ROOT}/`.startsWith(`${DISK}/`)) return `the disk of a machine would hide ${ROOT}`;
   if (!existsSync('/dev/loop-control')) return 'there are no loop devices';
-  for (const [program, owner] of Object.entries(PACKAGES))
+  for (const [program, owner] of Object.entries({ ...PACKAGES, ...(hasFaults && FOR_FAULTS) }))
     if ((await runProgram('sh', ['-c', 'command -v "$0"', program])).code !== 0)
       return `${program} is not installed (package ${owner})`;
-  const probe = await runProgram('unshare', ['--net', '--mount', 'nft', 'add table bridge probe']);
-  return probe.code === 0 ? null : `namespaces with nftables do not work: ${probe.stderr.trim()}`;
+  const command = hasFaults ? 'nft add table bridge probe' : 'ip link add probe type bridge';
+  const probe = await runProgram('unshare', ['--net', '--mount', ...command.split(' ')]);
+  return probe.code === 0 ? null : `\`${command}\` fails in a namespace: ${probe.stderr.trim()}`;
 }
 
 export class Lab {

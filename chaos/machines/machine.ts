@@ -218,7 +218,10 @@ export class Machine {
     // Stopped processes neither notice the failure of the disk nor close their connections.
     stop();
     try {
-      await Promise.all([this.#disk.shutDown(), this.place.disconnect()]);
+      await Promise.all([
+        this.#disk.shutDown({ mayFlush: this.#destroyed }),
+        this.place.disconnect(),
+      ]);
     } finally {
       await rm(this.#initFile, { force: true });
       await this.place.remove();

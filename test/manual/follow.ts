@@ -9,15 +9,19 @@ import { piecesOf } from './page.ts';
 import { Reader } from './reader.ts';
 import { stepsOf, type Sitting } from './script.ts';
 
+const lacks = async (program: string): Promise<boolean> =>
+  (await which(program, process.env['PATH'] ?? '')) === null;
+
 async function whatLacks(sitting: Sitting): Promise<string | null> {
-  for (const program of ['bash', 'script', 'psql', ...(sitting.programs ?? [])])
-    if ((await which(program, process.env['PATH'] ?? '')) === null) return `there is no ${program}`;
+  const { isMinimal = false, programs = [] } = sitting;
+  for (const program of ['bash', 'script', ...(isMinimal ? [] : ['psql']), ...programs])
+    if (await lacks(program)) return `there is no ${program}`;
   for (const major of [sitting.fullBuild ? 18 : undefined, sitting.installed])
     if (major !== undefined && fullBuild(major) === null)
       return `PGORBIT_POSTGRES_${major} names no full build`;
   if (!readFileSync('/proc/filesystems', 'utf8').includes('overlay'))
     return 'the kernel has not loaded overlayfs';
-  return whyNoLab();
+  return whyNoLab({ hasFaults: !isMinimal });
 }
 
 export async function follow(sitting: Sitting): Promise<void> {
@@ -35,6 +39,8 @@ export async function follow(sitting: Sitting): Promise<void> {
       for (const step of steps)
         test(`${page}: ${step.text.split('\n')[0]}`, { timeout: 1_200_000 }, async (context) => {
           context.skip(failed, 'an earlier command has failed');
+          const { needs } = step;
+          context.skip(needs !== undefined && (await lacks(needs)), `there is no ${needs}`);
           context.onTestFailed(() => void (failed = true));
           if (step === steps[0]) await reader.act(given);
           const printed = await reader.follow(step);

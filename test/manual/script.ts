@@ -14,6 +14,8 @@ export interface Note extends Excerpt {
   at: string;
   /** Why the piece can't run here. */
   skip?: string;
+  /** A program without which this piece alone is skipped. */
+  needs?: string;
   before?: Action;
   /** The file $PRINTED has the output of the piece. */
   after?: Action;
@@ -48,6 +50,8 @@ export interface Sitting {
   /** The machines by the names of their hosts. The default is one machine. */
   machines?: Record<string, string>;
   programs?: string[];
+  /** Whether it injects no faults, and needs psql only where a note says so. */
+  isMinimal?: boolean;
   /** Whether a full build of PostgreSQL 18 is needed. Its programs are in $FULL_BUILD. */
   fullBuild?: boolean;
   /** The major version whose full build each machine has in the place of Debian's package. */

@@ -1,6 +1,7 @@
 import type { Sitting } from '../script.ts';
 
 export const sitting: Sitting = {
+  isMinimal: true,
   scripts: [
     {
       page: 'README.md',
@@ -8,10 +9,15 @@ export const sitting: Sitting = {
         { at: 'npm test', skip: 'It runs this test.' },
         {
           at: '--member n2',
-          before: `eventually "query 'table t' --member n2 | grep 1"`,
+          before: `eventually "pgorbit sql -c 'table t' --member n2 | grep '1 row'"`,
           shows: /1 row/,
         },
-        { at: 'psql', answer: 'select upper(current_user) \\g \\q', shows: /\bSHOP\b/ },
+        {
+          at: 'psql',
+          needs: 'psql',
+          answer: 'select upper(current_user) \\g \\q',
+          shows: /\bSHOP\b/,
+        },
         { at: 'switchover', before: 'healthy' },
         { at: 'events', shows: /switchover/ },
         { at: 'undo ls', shows: /DROP TABLE +public\.t\b/ },
@@ -19,7 +25,7 @@ export const sitting: Sitting = {
           at: 'undo ID',
           values: { ID: '$(last_drop)' },
           answer: 'y',
-          after: `query 'table t' | grep 1`,
+          after: `pgorbit sql -c 'table t' | grep '1 row'`,
         },
         {
           at: 'cluster: shop',
