@@ -51,6 +51,12 @@ export default defineConfig({
     reporters: ['default', SKIPPED, recording(resultsFile('quick'), () => true), LONGER_COMMANDS],
     globalSetup: 'test/support/global-setup.ts',
     sequence: { sequencer: SlowFirst },
+    coverage: {
+      include: ['src/**/*.{ts,tsx}'],
+      exclude: ['**/testing/**', '**/*.d.ts'],
+      reporter: ['text-summary', 'html'],
+      reportsDirectory: '.cache/coverage',
+    },
     projects: [
       {
         test: {
