@@ -1,4 +1,4 @@
-# A cluster to try pgorbit with: one primary, 2 read-only replicas, and a single copy of the data.
+# A cluster to try pgorbit with: one primary and 2 read-only replicas on one volume.
 # To change it, edit this file and run `pgorbit up` with it again: pgorbit shows the differences, then applies them.
 cluster: demo
 

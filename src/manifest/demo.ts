@@ -19,7 +19,7 @@ export function demoManifest(options: {
   const engine = options.anyVersion
     ? '# Without `version`, the newest installed PostgreSQL is used.\nengine: { kind: postgres }'
     : '# The major version of PostgreSQL. If it is not installed, the one that is included in pgorbit is used.\nengine: { kind: postgres, version: 18 }';
-  return `# A cluster to try pgorbit with: one primary, ${hosts.length - 1} read-only replicas, and a single copy of the data.
+  return `# A cluster to try pgorbit with: one primary and ${hosts.length - 1} read-only replicas on one volume.
 # To change it, edit this file and run \`pgorbit up\` with it again: pgorbit shows the differences, then applies them.
 cluster: ${options.cluster ?? 'demo'}
 
