@@ -12,9 +12,9 @@ export const RELEASES = join(import.meta.dirname, 'releases');
 
 export const keyOf = ([place, name]: Name): string => `${place}: ${name}`;
 
-/** The names of all recorded releases. */
-export function released(): Name[] {
-  return readdirSync(RELEASES).flatMap((file) =>
+/** The names that these files of `releases/` record; by default those of all releases. */
+export function released(files = readdirSync(RELEASES)): Name[] {
+  return files.flatMap((file) =>
     readFileSync(join(RELEASES, file), 'utf8')
       .trimEnd()
       .split('\n')
