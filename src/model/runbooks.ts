@@ -31,6 +31,8 @@ export const RUNBOOKS = {
     'fence-unavailable',
     'image-deleted',
     'page-damaged',
+    'wal-folder-lost',
+    'wal-not-moved',
     'composite-values-stale',
   ],
   'a-consumer-is-stuck': ['slot-at-risk', 'slot-lost', 'slot-left-over'],

@@ -1,7 +1,6 @@
 /**
  * The incompatibilities that the section "Migration" of the release notes names, and that neither
- * pg_upgrade nor the other checks refuse. docs/reference/major-upgrade.md says what becomes of each item.
- * Pure.
+ * pg_upgrade nor the other checks refuse. Pure.
  */
 import { MIGRATION_NOTE, type UpgradeNote } from '../../model/upgrade.ts';
 import { firstOf } from '../../system/first-of.ts';
