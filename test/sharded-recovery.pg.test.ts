@@ -100,21 +100,16 @@ describeEngines([EMBEDDED_18], (engine, version) => {
         await expect.poll(async () => (await groupOf(name)).term, WAIT).toBe(2);
       });
     await sleep(GRACE_MS);
-    const { from: oldest } = (await marks())!;
-    await withGap(async () => {
-      await cluster.must('add', 'datanode');
-      // A backup begins by itself.
-      await expect.poll(async () => ((await marks())?.from ?? '') > oldest!, WAIT).toBe(true);
-    });
-    await cluster.must('rebalance');
-    // One that is removed and added again must not archive into its former folder.
-    const systems = await runAt(
-      uri,
-      "execute direct on (dn3) 'select system_identifier from pg_control_system()'",
-    );
-    expect(await runAt(uri, 'select system_identifier from pg_control_system()')).not.toEqual(
-      systems,
-    );
+    for (const isAgain of [false, true]) {
+      if (isAgain) await cluster.must('remove', 'dn3', '--yes');
+      const { from: oldest } = (await marks())!;
+      await withGap(async () => {
+        await cluster.must('add', 'datanode', '--name', 'dn3');
+        await cluster.must('rebalance');
+        // A backup begins by itself. That of a former datanode of the same name does not count.
+        await expect.poll(async () => ((await marks())?.from ?? '') > oldest!, WAIT).toBe(true);
+      });
+    }
     await load.progress();
     await load.stop();
     expect(load.wrong).toEqual([]);

@@ -53,19 +53,20 @@ export async function readCoverage(
 /**
  * The backups of a sharded cluster whose parts lead to the present in the gtm and in all these datanodes.
  * @param usable from readCoverage()
+ * @param datanodes their present folders, which differ from those of former datanodes of the same names
  */
 export async function continuedAmong(
   gtm: SystemFolder,
   usable: readonly BackupInfo[],
-  datanodes: readonly string[],
+  datanodes: readonly SystemFolder[],
 ): Promise<BackupInfo[]> {
-  const parts = new Set<string>();
-  for (const folder of [gtm, ...(await readDatanodes(gtm, usable)).map(({ system }) => system)])
-    for (const { group, sharded } of (await readCoverage(folder, false)).current)
-      parts.add(`${group} ${sharded?.point}`);
-  return usable.filter(({ group, sharded }) =>
-    [group, ...datanodes].every((one) => parts.has(`${one} ${sharded!.point}`)),
-  );
+  let continued = [...usable];
+  for (const folder of [gtm, ...datanodes]) {
+    const { current } = await readCoverage(folder, false);
+    const points = new Set(current.map(({ sharded }) => sharded?.point));
+    continued = continued.filter(({ sharded }) => points.has(sharded!.point));
+  }
+  return continued;
 }
 
 async function leadingToPresent(

@@ -65,8 +65,11 @@ async function filesOf(system: SystemFolder): Promise<number[]> {
   return times.sort((a, b) => b - a);
 }
 
+export const firstMarkAt = async (system: SystemFolder): Promise<number | null> =>
+  (await filesOf(system)).at(-1) ?? null;
+
 export const hasMarks = async (system: SystemFolder): Promise<boolean> =>
-  (await filesOf(system)).length > 0;
+  (await firstMarkAt(system)) !== null;
 
 /** The marks up to a time, from new to old. Throws PgorbitError `backup-damaged`. */
 export async function* marksUpTo(system: SystemFolder, ms: number): AsyncGenerator<Mark> {

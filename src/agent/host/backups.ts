@@ -24,6 +24,7 @@ export interface Assignment {
   document: ClusterDocument;
   secrets: SecretsDocument;
   systemIdentifier: string;
+  datanodes: ScheduleOrders['datanodes'];
   repository: Required<RepositorySpec>;
   needsBackup: boolean;
   hasBegun: boolean;
@@ -34,15 +35,17 @@ export interface Assignment {
 /** Null unless this host is to watch the backups of the archiver `index`. A standby site has none. */
 export function assignmentOf(
   host: string,
-  known: { cluster: ClusterDocument; secrets: SecretsDocument; record: GroupRecord | undefined },
-  index = 0,
+  known: { cluster: ClusterDocument; secrets: SecretsDocument },
+  recordOf: (group: string) => GroupRecord | undefined,
+  { group, index }: { group: string; index: number },
 ): Assignment | null {
-  const { cluster: document, secrets, record } = known;
+  const { cluster: document, secrets } = known;
+  const record = recordOf(group);
   // A restore needs pgorbit's roles in the backup.
   if (secrets.adoption !== undefined) return null;
   if (record?.systemIdentifier == null || record.standbySite === true || document.stopped)
     return null;
-  const { group, systemIdentifier } = record;
+  const { systemIdentifier } = record;
   const archiver = archiversOf(record)[index];
   if (archiver?.host !== host) return null;
   const configured = repositoryAt(document.spec.groups[group], archiver.to);
@@ -60,6 +63,10 @@ export function assignmentOf(
     document: { ...document, spec: { ...document.spec, engine: engineOf(document.spec, record) } },
     secrets,
     systemIdentifier,
+    datanodes: (document.spec.groups[group]!.sharding?.datanodes ?? []).map((name) => ({
+      name,
+      systemIdentifier: recordOf(name)?.systemIdentifier ?? null,
+    })),
     repository: { archive, backup },
     needsBackup,
     hasBegun: archiver.begun,
@@ -234,8 +241,16 @@ export class BackupRunner {
     );
     if (now - this.#seen.at > STALE_MS) held.push('backup', 'test', 'prune');
     else if (isDown || isEarly) held.push('backup');
-    const { document, secrets, hasBegun } = wanted;
-    const parts = [status, document, secrets, hasBegun, held.join(), this.#looks];
+    const { document, secrets, hasBegun, datanodes } = wanted;
+    const parts = [
+      status,
+      document,
+      secrets,
+      hasBegun,
+      held.join(),
+      this.#looks,
+      JSON.stringify(datanodes),
+    ];
     if (this.#child !== null && parts.every((part, i) => part === this.#sent[i])) return;
     this.#sent = parts;
     const orders: ScheduleOrders = {

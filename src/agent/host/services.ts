@@ -228,10 +228,8 @@ export const servicesOf = (
     log,
     dir: archivesDir(home, cluster, host),
     more: () => archiverIds(view),
-    orders: (name, known) => {
-      const { group, index } = parseArchiverId(name);
-      return assignmentOf(host, { ...known, record: view.groups.get(group)?.record }, index);
-    },
+    orders: (name, known) =>
+      assignmentOf(host, known, (group) => view.groups.get(group)?.record, parseArchiverId(name)),
     runner: (name) =>
       new BackupRunner({
         announce: (what) => agent.operations.announce(what),

@@ -40,6 +40,8 @@ export type BackupResult = ({ answer: object } | { error: ErrorReport }) & {
 export interface ScheduleOrders extends KnownCluster {
   group: string;
   systemIdentifier: string;
+  /** Those of a gtm. One that is still being created has no identifier. */
+  datanodes: { name: string; systemIdentifier: string | null }[];
   /** The one repository that the process serves, and the state of its archiver. */
   repository: Required<RepositorySpec>;
   archiver: ArchiveStatus;

@@ -7,6 +7,7 @@ import type { ScheduleNews, ScheduleOrders } from './messages.ts';
 import { continuedAmong, readCoverage, type Coverage } from '../../backup/coverage.ts';
 import { reviewDamagedSegments } from '../../backup/damaged-wal.ts';
 import { ifDamaged } from '../../backup/info.ts';
+import { firstMarkAt } from '../../backup/marks.ts';
 import { OfAnotherCluster, readOwner } from '../../backup/owner.ts';
 import { pruneBackups } from '../../backup/remove.ts';
 import { SystemFolder } from '../../backup/repository.ts';
@@ -43,6 +44,12 @@ const LOOK_MS = { folder: 2_000, bucket: 20_000 };
 const REVIEW_MS = 3_600_000;
 
 const iso = (time: number): string => new Date(time).toISOString();
+
+/** A backup may be older than the first mark. */
+const markedSince = async (gtm: SystemFolder, backup?: BackupInfo): Promise<string | null> =>
+  backup === undefined
+    ? null
+    : iso(Math.max(Date.parse(backup.stoppedAt), (await firstMarkAt(gtm)) ?? Date.now()));
 
 interface Next {
   job: Job | null;
@@ -202,6 +209,7 @@ export class Scheduler {
     const datanodes = this.#datanodes;
     const key = JSON.stringify([
       await system.labels(),
+      this.#orders().datanodes,
       [...(datanodes ?? [])].map(([name, one]) => [name, one?.state, one?.timeline, one?.gap]),
       [archiver.state, archiver.timeline, archiver.gap, settings.keep, settings.timezone],
     ]);
@@ -212,9 +220,8 @@ export class Scheduler {
         document.spec.groups[group]!.sharding !== undefined,
         await reviewDamagedSegments(system, suspects),
       );
-      const continued =
-        datanodes && (await continuedAmong(system, coverage.usable, [...datanodes.keys()]));
-      if (this.#wantsMarks) this.#showMarks({ from: continued?.[0]?.stoppedAt ?? null });
+      const continued = datanodes && (await this.#continuedAmong(system, coverage.usable));
+      if (this.#wantsMarks) this.#showMarks({ from: await markedSince(system, continued?.[0]) });
       this.#marker?.markSoon();
       const mayMend = coverage.isUnsettled || (continued ?? coverage.current).length === 0;
       const until = Date.now() + (mayMend ? LOOK_MS.bucket : REVIEW_MS);
@@ -254,6 +261,14 @@ export class Scheduler {
     const prune = settings.keep === null || now < this.#pruneAt ? null : 0;
     const dueAt = { backup: due?.at ?? null, test: testAt, prune };
     return { job: chooseJob(dueAt, [...this.#orders().held, ...except], now), due };
+  }
+
+  async #continuedAmong(gtm: SystemFolder, usable: readonly BackupInfo[]): Promise<BackupInfo[]> {
+    const { cluster, datanodes } = this.#orders();
+    const folders = datanodes.flatMap(({ name, systemIdentifier: id }) =>
+      id === null ? [] : SystemFolder.of(gtm.store, cluster, name, id),
+    );
+    return folders.length < datanodes.length ? [] : continuedAmong(gtm, usable, folders);
   }
 
   /** Returns true if this process has done enough. A locked repository is tried again later. */

@@ -17,6 +17,7 @@ export const OWN_STATEMENT = '/* pgorbit ';
 /** Matches the English error context of a function if stored code has called the statement. */
 export const CALLER = String.raw`E'\n(?!(unnamed )?portal)'`;
 const CHECK = 'select pg_catalog.pgxc_is_coordinator()';
+const LACKS_IDS = "select where pg_catalog.to_regproc('pg_catalog.pgxc_connection_id') is null";
 const SETTING = 'pgorbit.proof';
 
 /** Backups leave this folder out. */
@@ -111,6 +112,9 @@ export class Proofs {
   async for(node: string, backend: Backend): Promise<string | null> {
     const known = this.#proofs.get(backend);
     if (known !== undefined) return known;
+    // A new datanode of a former one's name may not be set up yet. An error would end the transaction.
+    if (this.#secrets.has(node) && (await backend.run(LACKS_IDS)).length > 0)
+      this.#secrets.delete(node);
     // After a failover, a datanode may have another secret.
     for (let attempts = this.#secrets.has(node) ? 2 : 1; attempts > 0; attempts -= 1) {
       if (!this.#secrets.has(node)) this.#secrets.set(node, this.#read(node));
