@@ -2,8 +2,9 @@
  * Records the decisions of concurrent transactions on the gtm with one commit, like the GTM proxy of
  * Postgres-XC. An instance serves one role in one database, and uses a connection of that role.
  *
- * A transaction waits only for those that began to prepare before any of them had finished. They have
- * all their locks already, so neither a lone client nor the holder of a busy row waits in vain.
+ * A transaction waits for those that began to prepare before any of them had finished. They have all
+ * their locks already, so neither a lone client nor the holder of a busy row waits in vain. A pause
+ * after each batch makes the batches grow as the gtm gets slower.
  */
 import { hash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
@@ -34,7 +35,7 @@ export async function commitDecision(
   return warnings.count === 0 ? rows : null;
 }
 
-/** The longest wait for the others, whose datanode may be slow. */
+/** The longest wait for the others, whose datanode may be slow, and for an earlier batch. */
 const GATHER_TIMEOUT_MS = 20;
 const UNDEFINED_FUNCTION = '42883';
 /** How long no batch is tried on a gtm that lacks the function, as during an upgrade of pgorbit. */
@@ -66,10 +67,26 @@ class Gathering {
   }
 }
 
+/** Resolves when twice the time of a batch has passed since its start, or after GATHER_TIMEOUT_MS. */
+function pauseAfter(sent: Promise<unknown>): Promise<void> {
+  const began = performance.now();
+  return new Promise((resolve) => {
+    setTimeout(resolve, GATHER_TIMEOUT_MS);
+    // A timer can't wait for less than a millisecond.
+    const rest = (ms: number): unknown => (ms < 1 ? resolve() : setTimeout(resolve, ms));
+    sent.then(
+      () => rest(performance.now() - began),
+      () => resolve(),
+    );
+  });
+}
+
 export class Decisions {
   #gathering: Gathering | null = null;
   #batch: { secrets: string[]; decide: Promise<(secret: string) => Decision> } | null = null;
   #suspendedUntil = 0;
+  /** Pending while the next batch is held back, so that it can grow. */
+  #pause: Promise<void> | null = null;
 
   /** Resolves when `preparing` has, and the transactions that are prepared beside it are ready too. */
   async gather(preparing: Promise<void>): Promise<void> {
@@ -82,6 +99,7 @@ export class Decisions {
       gathering.arrive();
     }
     await gathering.complete;
+    await this.#pause;
   }
 
   /**
@@ -101,11 +119,13 @@ export class Decisions {
     this.#batch = null;
     if (secrets.length === 1 || performance.now() < this.#suspendedUntil) return () => 'alone';
     try {
-      const rows = await commitDecision(
+      const sent = commitDecision(
         gtm,
         'begin isolation level read committed read write; ',
         `select * from pg_catalog.pgxc_commit_all('{${secrets.join()}}')`,
       );
+      this.#pause = pauseAfter(sent);
+      const rows = await sent;
       const outcomes = new Map(rows?.map(([gid, commits]) => [gid, commits]));
       return (secret) => {
         const commits = outcomes.get(gidOf(secret));

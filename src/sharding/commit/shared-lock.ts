@@ -35,7 +35,8 @@ const BUSY = { statements: 10, ms: 100 };
 interface Lease {
   /** performance.now() before the gtm was last asked. */
   confirmed: number;
-  isUsed: boolean;
+  /** The number of renewals since a statement has used it. */
+  unused: number;
 }
 
 export class SharedLock {
@@ -97,7 +98,7 @@ export class SharedLock {
    */
   lease(): object | null {
     if (this.#lease !== null) {
-      this.#lease.isUsed = true;
+      this.#lease.unused = 0;
       return this.#validLease;
     }
     const now = performance.now();
@@ -184,7 +185,7 @@ export class SharedLock {
       const confirmed = performance.now();
       if (await this.#add('snapshot')) {
         this.#demand = { since: confirmed, statements: 0 };
-        this.#lease = { confirmed, isUsed: true };
+        this.#lease = { confirmed, unused: 0 };
         this.#keep(this.#lease);
       }
     } catch {
@@ -198,8 +199,9 @@ export class SharedLock {
     const renew = async (): Promise<void> => {
       if (this.#lease !== lease) return;
       const now = performance.now();
-      if (lease.isUsed && !this.#backend!.retired) {
-        lease.isUsed = false;
+      // Statements come in bursts, and after each new lease all datanodes have to be asked.
+      if (lease.unused * RENEW_MS < BUSY.ms && !this.#backend!.retired) {
+        lease.unused += 1;
         if (!(await this.#isWanted())) {
           lease.confirmed = now;
           return this.#keep(lease);
