@@ -68,7 +68,7 @@ async function compare(
   const turns = Object.entries(ways);
   for (const round of roundsOf(context, 3))
     for (const [way, turn] of round % 2 === 1 ? turns : turns.toReversed()) {
-      const found = await measure(context, turn);
+      const found = await measure(context, turn, round === 1);
       context.say(`${load}, ${way}: ${JSON.stringify(found)}`);
       rows.push({ load, way, round, ...found });
     }
@@ -149,8 +149,8 @@ function datanodes(context: BenchContext): Promise<Row[]> {
     const script = join(one.cluster.folder, 'one-shard.sql');
     await writeFile(script, ONE_SHARD);
     const both = (...args: string[]): Record<string, Turn> => ({
-      '1 datanode': { ...one, clients: 12, args, isShared: true },
-      '4 datanodes': { ...four, clients: 12, args, isShared: true },
+      '1 datanode': { ...one, clients: 48, args, isShared: true },
+      '4 datanodes': { ...four, clients: 48, args, isShared: true },
     });
     return [
       ...(await compare(context, 'select by key', both('-S'))),

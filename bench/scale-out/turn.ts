@@ -15,7 +15,7 @@ export interface Node {
 }
 
 export interface Turn {
-  /** Each gets a pgbench with these clients. */
+  /** Each gets a pgbench with an equal part of the clients. */
   uris: readonly string[];
   clients: number;
   args: readonly string[];
@@ -43,11 +43,15 @@ function untilWorking({ child, ended }: Running): Promise<void> {
   });
 }
 
-/** The clients connect, and Node's compiler warms up, before the nodes are limited. */
-export async function measure({ quick }: BenchContext, turn: Turn): Promise<Row> {
+/**
+ * The clients connect before the nodes are limited.
+ * @param isCold whether the nodes have yet to open their connections, compile their code and read their data
+ */
+export async function measure({ quick }: BenchContext, turn: Turn, isCold: boolean): Promise<Row> {
   const { uris, clients, args, nodes, isShared = false } = turn;
-  const [warmUp, seconds] = quick ? [1, 3] : [4, 8];
-  const options = ['-n', '-Mprepared', '-P1', '--progress-timestamp', '-T300', `-c${clients}`];
+  const [warmUp, seconds] = quick ? [1, 3] : [isCold ? 20 : 3, 8];
+  const options = ['-n', '-Mprepared', '-P1', '--progress-timestamp', '-T300'];
+  options.push(`-c${clients / uris.length}`);
   // Without setsid, pgbench would share one scheduling group with this process.
   const running = uris.map((uri) =>
     startProgram('setsid', [tool('pgbench'), ...options, ...args, uri]),
