@@ -1,4 +1,6 @@
-import { describeTarget } from '../../backup/restore/target.ts';
+import { describeTarget, type Target } from '../../backup/restore/target.ts';
+import { formatTime } from '../../common/units.ts';
+import type { BackupInfo } from '../../contract/backups.ts';
 import { beforeOption, jobsOption, storedOptions } from '../backup-options.ts';
 import { discardKept, restoreInPlace, type InPlaceOptions } from '../../control/backup/in-place.ts';
 import { chooseRestore, targetForAgent } from '../../jobs/restore/choose.ts';
@@ -66,7 +68,7 @@ export const define: Define = (command) => {
     .option('--discard', 'delete the data that restores in place have kept')
     .option(
       '--at <target>',
-      "a time ('2026-11-21 11:30:00+01', '10 minutes ago'), a WAL position, a transaction ('xid 1234', 'before xid 1234'), the name of a restore point, end for the end of the backup, or latest (default: latest)",
+      "a time ('2026-11-21 11:30:00+01', '10 minutes ago'), a WAL position, a transaction ('xid 1234', 'before xid 1234'), the name of a restore point, end for the end of the backup, or latest (default: latest, but end for a sharded cluster)",
     )
     .formerly('to');
   beforeOption(command, 'at', 'to', 'timeline', 'undo', 'discard')
@@ -169,7 +171,7 @@ async function asNewCluster(
   await rollBackPrepared(context, { cluster, group: info.group }, mistake);
   const uri = await primaryUri(context, cluster, status);
   context.out.text(
-    `Cluster ${cluster} runs with what ${info.cluster} had at ${describeTarget(target)}${databases === undefined ? '' : `, but only in ${databases.join(', ')}`}:\n\n  ${uri}\n\nYou can change it like any other cluster, for example with \`pgorbit --cluster ${cluster} add replica\`.\n`,
+    `Cluster ${cluster} runs with what ${info.cluster} had at ${momentOf(info, target)}${databases === undefined ? '' : `, but only in ${databases.join(', ')}`}:\n\n  ${uri}\n\nYou can change it like any other cluster, for example with \`pgorbit --cluster ${cluster} add replica\`.\n`,
   );
   context.out.document({
     cluster,
@@ -209,7 +211,7 @@ async function asManifest(
   const next = takeOver
     ? 'It has taken the place of its source. Take a backup now: `pgorbit backup`.'
     : `This is a rehearsal: it archives nothing, and takes no backups. To let it take the place of its source, run \`pgorbit backup --take-over --repo ${system.store.where}\`${system.store.encryption === undefined ? '' : ' with --key-file'}, then \`pgorbit up ${file}\`.`;
-  context.out.text(`\nIt has what ${info.cluster} had at ${describeTarget(target)}.\n${next}\n`);
+  context.out.text(`\nIt has what ${info.cluster} had at ${momentOf(info, target)}.\n${next}\n`);
   context.out.document({
     cluster,
     repository: system.store.where,
@@ -277,3 +279,9 @@ async function discard(context: Context, options: Options): Promise<void> {
   );
   context.out.document(result);
 }
+
+/** The restore point of a sharded cluster's backup has a name that says nothing to the user. */
+const momentOf = ({ sharded, label, stoppedAt }: BackupInfo, target: Target): string =>
+  target.kind === 'name' && target.name === sharded?.point
+    ? `the end of backup ${label}, at ${formatTime(stoppedAt, 's')}`
+    : describeTarget(target);

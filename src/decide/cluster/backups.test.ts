@@ -1,7 +1,9 @@
 import { describe, expect, it } from 'vitest';
+import type { BackupStatus } from '../../model/backups.ts';
 import type { BackupSettings } from '../../model/spec.ts';
 import {
   awaitsArchiver,
+  backupTroubles,
   chooseJob,
   isOverdue,
   nextBackup,
@@ -106,4 +108,17 @@ it('the job that has been due for longest comes first, unless it is held', () =>
   const dueAt = { backup: 20, test: 10, prune: null };
   expect([chooseJob(dueAt, [], 5), chooseJob(dueAt, [], 30)]).toEqual([null, 'test']);
   expect(chooseJob(dueAt, ['test'], 30)).toBe('backup');
+});
+
+it('marks that have stopped degrade a sharded cluster, unless it has never had any', () => {
+  const troubles = (from: string | null, problem: string | null) =>
+    backupTroubles({
+      last: null,
+      errors: [],
+      marks: { from, until: null, problem },
+    } as unknown as BackupStatus);
+  expect(troubles('2026-11-01T00:00:00Z', 'a lock')).toEqual([
+    'no further moment can be marked: a lock',
+  ]);
+  expect([troubles('2026-11-01T00:00:00Z', null), troubles(null, 'no archive')]).toEqual([[], []]);
 });

@@ -118,6 +118,7 @@ export function backupTroubles(status: BackupStatus | undefined): string[] {
     status.errors.find(({ task }) => task === wanted)?.error.message;
   const [cause, unread] = [errorOf('backup'), errorOf('look')];
   const failure = errorOf('test') ?? status.test?.failure;
+  const { marks } = status;
   return [
     ...(unread === undefined ? [] : [`the backups cannot be read: ${unread}`]),
     ...(status.overdue
@@ -125,6 +126,10 @@ export function backupTroubles(status: BackupStatus | undefined): string[] {
       : []),
     ...(status.last !== null && status.restorableFrom === null
       ? ['no backup can be restored to the present: see `pgorbit backup verify`']
+      : []),
+    // Without `from`, the cluster has not been set up for marks, or awaits its backup.
+    ...(marks?.problem != null && marks.from !== null
+      ? [`no further moment can be marked: ${marks.problem}`]
       : []),
     ...(failure == null ? [] : [`the last test restore has failed: ${failure}`]),
   ];

@@ -74,7 +74,7 @@ export async function takeOf(
       onContinue: (label) => progress.note(`this continues the interrupted backup ${label}`),
       onLeftBehind: () =>
         progress.warn(
-          'the source has later transactions than this copy, and `latest` now leaves them out. `pgorbit restore --at TIME`, with a time before this command, reaches them until retention removes them',
+          `the source has later transactions than this copy in group ${name}, and \`latest\` now leaves them out. \`pgorbit restore --at TIME\`, with a time before this command, reaches them until retention removes them`,
         ),
       ...(request.extend && { extend: request.extend }),
       source: {

@@ -15,14 +15,15 @@ vi.mock('../../backup/restore/restore.ts');
 const TIME = '2026-01-01T12:00:00Z';
 const before = (seconds: number): Mark => ({ at: Date.parse(TIME) - seconds * 1000, groups: {} });
 
-async function choose(to: string, mark: Mark, skipped?: Mark) {
+async function choose(to: string, mark: Mark | null, skipped?: Mark) {
   vi.mocked(findMark).mockResolvedValue({
-    found: { mark, parts: [] },
+    found: mark && { mark, parts: [] },
     skipped: skipped === undefined ? null : { mark: skipped, why: 'dn1 is behind' },
   });
   const warnings: string[] = [];
   const progress = { step() {}, done() {}, note() {}, warn: (text: string) => warnings.push(text) };
-  const parts = [{ system: {}, info: { sharded: { point: 'p' } } }] as unknown as Parts;
+  const info = { sharded: { point: 'p' }, stoppedAt: '2026-01-01T11:00:00Z' };
+  const parts = [{ system: {}, info }] as unknown as Parts;
   const control = { progress } as unknown as Control;
   const choice = await chooseSharded(control, parts, { backup: 'latest', to }, parseTarget(to));
   return { ...choice, warnings };
@@ -38,6 +39,7 @@ test("the target is the mark's time, and other groups of a manifest get the time
 
 test.each([
   [TIME, { ...before(4), unfinished: true as const }, undefined, 'CREATE INDEX CONCURRENTLY'],
+  [TIME, null, undefined, 'this is the moment of backup'],
   [TIME, before(600), undefined, 'the commits of that time are missing'],
   [TIME, before(9), before(4), "can't be restored: dn1 is behind"],
   ['latest', before(60), before(4), "can't be restored: dn1 is behind"],

@@ -58,10 +58,12 @@ export async function chooseSharded(
     return atEnd(control, parts, isNamed, target);
   if (isMarked && target.kind === 'time') return atTime(control, parts, isNamed, target);
   if (isMarked && target.kind === 'name')
-    throw unreachable(`${gtm.system.store.where} has no barrier "${target.name}"`);
+    throw unreachable(`${gtm.system.store.where} has no barrier "${target.name}" with a mark`);
   throw new PgorbitError(
     'usage',
-    'a sharded cluster can be restored only to the moment of a backup, or to a time or a barrier if its manifest has `backup`',
+    isMarked
+      ? 'a sharded cluster can be restored only to a time, a barrier or the moment of a backup'
+      : 'a sharded cluster can be restored only to the moment of a backup, or to a time or a barrier if its manifest has `backup`',
     {
       hint: 'leave out --at and --timeline; with --group, a single group is restored to any moment',
     },
@@ -85,6 +87,13 @@ async function atTime(
     search = await findMark(parts, isNamed, target, barrier);
   }
   const { found, skipped } = search;
+  const { label, stoppedAt } = parts[0].info;
+  if (found === null && skipped === null && Date.parse(stoppedAt) <= target.ms) {
+    progress.warn(
+      `nothing was marked before the target, so this is the moment of backup ${label}, ${formatMs(target.ms - Date.parse(stoppedAt))} earlier`,
+    );
+    return atBackup(parts);
+  }
   if (found === null)
     throw unreachable(
       skipped === null
@@ -113,7 +122,7 @@ async function atEnd(
   target: Extract<Target, { kind: 'latest' | 'end' }> | null,
 ): Promise<Choice> {
   const { info } = parts[0];
-  const ofBackup = { parts, target: { kind: 'name', name: info.sharded!.point } as const };
+  const ofBackup = atBackup(parts);
   // A backup that is named has all its WAL.
   if (!isNamed)
     for (const { system } of parts) await targetIn(system, 'latest', target ?? { kind: 'latest' });
@@ -137,6 +146,11 @@ async function atEnd(
   );
   return atMark(progress, found);
 }
+
+const atBackup = (parts: Parts): Choice => ({
+  parts,
+  target: { kind: 'name', name: parts[0].info.sharded!.point },
+});
 
 function atMark(progress: Progress, { mark, parts }: NonNullable<Search['found']>): Choice {
   const { lossyFailover: lossy } = mark;
