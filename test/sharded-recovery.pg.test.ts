@@ -2,7 +2,7 @@
  * A sharded cluster is restored to times at which it had transfers, DDL, failovers and a new datanode.
  * RESTORES=N sets the number of random times.
  */
-import { rm, writeFile, readdir } from 'node:fs/promises';
+import { rm, writeFile, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFailed, onTestFinished, test } from 'vitest';
 import { describeEngines } from '../src/sharding/testing/engines.ts';
@@ -60,6 +60,14 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     };
     for (const one of [0, 1]) await expect.poll(() => until(one), WAIT).toBeGreaterThan(time);
   };
+  const markTimes = async () => {
+    const near = join(cluster.folder, 'backups');
+    const files = (await readdir(near, { recursive: true })).filter((one) =>
+      /marks\/\d+\.json$/.test(one),
+    );
+    const texts = await Promise.all(files.map((file) => readFile(join(near, file), 'utf8')));
+    return texts.flatMap((text) => JSON.parse(text).marks.map(({ at }: { at: number }) => at));
+  };
   const withGap = async (work: () => Promise<unknown>) => {
     const from = Date.now();
     await work();
@@ -85,6 +93,14 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     load = new Transfers(uris, 100);
     await untilRestorable();
     first = Date.now();
+    // The range begins with a mark, and ends before the first transfer that its last mark lacks.
+    const range = (await marks())!;
+    const [times, end] = [await markTimes(), Date.parse(range.until!)];
+    expect(times).toContain(Date.parse(range.from!));
+    const newest = Math.max(...times.filter((time) => time <= end));
+    expect([...load.times.values()].filter((one) => one.began > newest && one.ended < end)).toEqual(
+      [],
+    );
     await runAt(uri, 'create table notes (id int)', 'alter table ledger add note text');
     await runAt(uri, 'insert into notes select generate_series(1, 9)');
     // On a busy machine, a barrier may get no mark, and only warn.

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { findBarrier, marksUpTo, MarkWriter, removeMarks } from './marks.ts';
+import { findBarrier, firstMarkAfter, marksUpTo, MarkWriter, removeMarks } from './marks.ts';
 import { openRepository, SystemFolder } from './repository.ts';
 
 test('marks are read from new to old across writers, and removed only in whole files', async () => {
@@ -20,6 +20,8 @@ test('marks are read from new to old across writers, and removed only in whole f
   };
   expect(await upTo(115)).toEqual([110, 100, 95, 90]);
   expect(await upTo(89)).toEqual([]);
+  const firsts = await Promise.all([0, 95, 105, 130].map((ms) => firstMarkAfter(system, ms)));
+  expect(firsts).toEqual([90, 100, 110, null]);
   for (const at of [95, 110]) await new MarkWriter(system).addBarrier({ at, groups: {} }, '../a');
   await new MarkWriter(system).addBarrier({ at: 120, groups: {} }, 'b');
   expect(await findBarrier(system, '../a')).toMatchObject({ at: 110 });

@@ -65,11 +65,16 @@ async function filesOf(system: SystemFolder): Promise<number[]> {
   return times.sort((a, b) => b - a);
 }
 
-export const firstMarkAt = async (system: SystemFolder): Promise<number | null> =>
-  (await filesOf(system)).at(-1) ?? null;
-
 export const hasMarks = async (system: SystemFolder): Promise<boolean> =>
-  (await firstMarkAt(system)) !== null;
+  (await filesOf(system)).length > 0;
+
+/** The time of the first mark after `ms`, or null. Throws PgorbitError `backup-damaged`. */
+export async function firstMarkAfter(system: SystemFolder, ms: number): Promise<number | null> {
+  const files = await filesOf(system);
+  const begun = files.find((time) => time <= ms);
+  const file = begun === undefined ? null : await system.document(MARKS, FOLDER, `${begun}.json`);
+  return file?.marks.find(({ at }) => at > ms)?.at ?? files.findLast((time) => time > ms) ?? null;
+}
 
 /** The marks up to a time, from new to old. Throws PgorbitError `backup-damaged`. */
 export async function* marksUpTo(system: SystemFolder, ms: number): AsyncGenerator<Mark> {

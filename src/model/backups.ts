@@ -35,7 +35,7 @@ export const lossyFailover = object({ group: text, at: text });
 export type LossyFailover = TypeOf<typeof lossyFailover>;
 
 const marksStatus = object({
-  /** The end of the oldest backup whose WAL leads to the present in all groups, or the first mark if that is later. */
+  /** The first mark after the oldest backup whose WAL leads to the present in all groups. */
   from: textOrNull,
   /** Every commit before this time is in a mark, and archived. */
   until: textOrNull,

@@ -36,8 +36,8 @@ function describeMarks(marks: MarksStatus, style: Style): (string | false)[] {
   const hasStopped = until !== null && Date.now() - Date.parse(until) > GROWS_MS;
   return [
     from === null || until === null || until < from
-      ? 'only the moments of the backups, until a backup is followed by archived marks'
-      : `from ${timeOf(from)} to ${timeOf(until)}`,
+      ? 'not up to the present, until a backup of all datanodes is followed by archived marks'
+      : `from ${formatTime(Math.ceil(Date.parse(from) / 1000) * 1000, 's')} to ${timeOf(until)}`,
     problem !== null
       ? style.yellow(`no further moment can be marked: ${problem}`)
       : hasStopped && style.yellow('this does not grow, because an archive is behind'),

@@ -44,8 +44,8 @@ export class Marker {
   readonly #barriers: string[] = [];
   /** By performance.now(): when it looks for activity next, and when it takes a mark even without. */
   readonly #due = { look: 0, mark: 0 };
-  /** Every commit before this time is in a mark. */
-  #markedUntil = 0;
+  /** The last archived mark, and the later ones. Each has every commit before `until`. */
+  readonly #covered: { at: number; until: number }[] = [];
 
   constructor(control: Control, orders: () => ScheduleOrders, system: SystemFolder) {
     this.#control = control;
@@ -119,10 +119,12 @@ export class Marker {
       } else if (mark.at !== this.#last?.at) {
         await this.#writer.add(mark);
         this.#last = mark;
+        this.#covered.push({ at: mark.at, until: mark.at });
       }
     }
     due.look = now + EVERY_MS - POLL_MS / 2;
-    this.#markedUntil = began;
+    const last = this.#covered.at(-1);
+    if (last !== undefined) last.until = Math.max(last.until, began);
   }
 
   get #lossyFailover(): LossyFailover | undefined {
@@ -134,16 +136,20 @@ export class Marker {
       .sort((a, b) => b.at.localeCompare(a.at))[0];
   }
 
-  /** Null if an archive does not say how far it is complete. */
+  /** Null unless all archives are known to have one of its marks. */
   async #restorableUntil(): Promise<string | null> {
     if (this.#last === null) return null;
-    const times = [this.#markedUntil];
+    const times: number[] = [];
     for (const [group, { systemIdentifier }] of Object.entries(this.#last.groups)) {
       const { store } = this.#system;
       const folder = SystemFolder.of(store, this.#orders().cluster, group, systemIdentifier);
       times.push((await readComplete(folder))?.at ?? 0);
     }
-    return times.includes(0) ? null : new Date(Math.min(...times)).toISOString();
+    const archived = Math.min(...times);
+    const index = this.#covered.findLastIndex(({ at }) => at <= archived);
+    if (index < 0) return null;
+    this.#covered.splice(0, index);
+    return new Date(Math.min(archived, this.#covered[0]!.until)).toISOString();
   }
 
   get #groups(): string[] {

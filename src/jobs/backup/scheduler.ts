@@ -7,7 +7,7 @@ import type { ScheduleNews, ScheduleOrders } from './messages.ts';
 import { continuedAmong, readCoverage, type Coverage } from '../../backup/coverage.ts';
 import { reviewDamagedSegments } from '../../backup/damaged-wal.ts';
 import { ifDamaged } from '../../backup/info.ts';
-import { firstMarkAt } from '../../backup/marks.ts';
+import { firstMarkAfter } from '../../backup/marks.ts';
 import { OfAnotherCluster, readOwner } from '../../backup/owner.ts';
 import { pruneBackups } from '../../backup/remove.ts';
 import { SystemFolder } from '../../backup/repository.ts';
@@ -44,12 +44,6 @@ const LOOK_MS = { folder: 2_000, bucket: 20_000 };
 const REVIEW_MS = 3_600_000;
 
 const iso = (time: number): string => new Date(time).toISOString();
-
-/** A backup may be older than the first mark. */
-const markedSince = async (gtm: SystemFolder, backup?: BackupInfo): Promise<string | null> =>
-  backup === undefined
-    ? null
-    : iso(Math.max(Date.parse(backup.stoppedAt), (await firstMarkAt(gtm)) ?? Date.now()));
 
 interface Next {
   job: Job | null;
@@ -159,6 +153,12 @@ export class Scheduler {
     this.#tell({ marks: (this.#marks = { ...this.#marks, ...news }) });
   }
 
+  async #showFirstMark(gtm: SystemFolder, oldest: BackupInfo | undefined): Promise<void> {
+    const first =
+      oldest && (await firstMarkAfter(gtm, Date.parse(oldest.stoppedAt)).catch(ifDamaged(null)));
+    this.#showMarks({ from: first == null ? null : iso(first) });
+  }
+
   /** Waits for a repository that the archiver has yet to create. That one tells if it can't. */
   async #open(): Promise<Store> {
     const control = this.#control;
@@ -214,6 +214,7 @@ export class Scheduler {
       [archiver.state, archiver.timeline, archiver.gap, settings.keep, settings.timezone],
     ]);
     if (this.#known?.key !== key) this.#pruneAt = 0;
+    const before = this.#known;
     if (this.#known?.key !== key || this.#known.looks !== looks || Date.now() > this.#known.until) {
       const coverage = await readCoverage(
         system,
@@ -221,12 +222,13 @@ export class Scheduler {
         await reviewDamagedSegments(system, suspects),
       );
       const continued = datanodes && (await this.#continuedAmong(system, coverage.usable));
-      if (this.#wantsMarks) this.#showMarks({ from: await markedSince(system, continued?.[0]) });
       this.#marker?.markSoon();
       const mayMend = coverage.isUnsettled || (continued ?? coverage.current).length === 0;
       const until = Date.now() + (mayMend ? LOOK_MS.bucket : REVIEW_MS);
       this.#known = { key, looks, until, coverage, continued, former: await relativesOf(system) };
     }
+    if (this.#wantsMarks && (this.#known !== before || this.#marks.from === null))
+      await this.#showFirstMark(system, this.#known.continued?.[0]);
     const { usable, current } = this.#known.coverage;
     const test = await lastTest(system).catch(ifDamaged(null));
     const now = Date.now();
