@@ -4,8 +4,8 @@ import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
 import { lookAfterShards, type Distributed } from './distributed.ts';
 
 vi.mock('../../sharding/index.ts', () => ({
-  finishTransactions: vi.fn(),
-  forgetOutcomes: vi.fn(),
+  finishTransactions: vi.fn<() => void>(),
+  forgetOutcomes: vi.fn<() => void>(),
 }));
 
 test('no outcome is forgotten until each restored datanode has started', async () => {
