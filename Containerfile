@@ -1,18 +1,11 @@
 # pgorbit with the distribution's full build of PostgreSQL. docs/guide/containers.md explains it.
 #
-# BASE is a Debian or Ubuntu image whose package sources have postgresql-$POSTGRES, and also
-# Node 20.19 or later unless the image has that already.
+# BASE is a Debian or Ubuntu image whose package sources have postgresql-$POSTGRES. Their Node is
+# too old, so it is taken from the image NODE.
 ARG BASE=debian:13-slim
+ARG NODE=node:26-trixie-slim
 
-FROM ${BASE} AS with-node
-ARG DEBIAN_FRONTEND=noninteractive
-RUN apt-get update \
- && apt-get install -y --no-install-recommends ca-certificates $(command -v node >/dev/null || echo nodejs) \
- && rm -rf /var/lib/apt/lists/*
-
-FROM with-node AS build
-ARG DEBIAN_FRONTEND=noninteractive
-RUN command -v npm || { apt-get update && apt-get install -y --no-install-recommends npm; }
+FROM ${NODE} AS build
 WORKDIR /source
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci --ignore-scripts
@@ -21,9 +14,10 @@ COPY . .
 RUN node scripts/build.mjs \
  && mkdir /opt/pgorbit \
  && cp -r --parents bin dist schema package.json LICENSE node_modules/koffi node_modules/@koromix /opt/pgorbit \
+ && if [ -e /usr/local/LICENSE ]; then cp /usr/local/LICENSE /opt/pgorbit/NODE-LICENSE; fi \
  && chmod -R a+rX,go-w /opt/pgorbit
 
-FROM with-node
+FROM ${BASE}
 ARG DEBIAN_FRONTEND=noninteractive
 ARG POSTGRES=17
 # Further packages, such as postgresql-17-pgvector.
@@ -34,11 +28,12 @@ RUN groupadd --system --gid 999 postgres \
  && mkdir -p /etc/postgresql-common \
  && echo 'create_main_cluster = false' >/etc/postgresql-common/createcluster.conf \
  && apt-get update \
- && apt-get install -y --no-install-recommends postgresql-${POSTGRES} zstd ${PACKAGES} \
+ && apt-get install -y --no-install-recommends ca-certificates libatomic1 postgresql-${POSTGRES} zstd ${PACKAGES} \
  && rm -rf /var/lib/apt/lists/* /etc/ssl/private/ssl-cert-snakeoil.key \
  && install -d -o postgres -g postgres /var/lib/pgorbit /var/lib/pgorbit-tokens /var/lib/pgorbit-backups \
  && install -d /etc/pgorbit \
  && ln -s /opt/pgorbit/bin/pgorbit /usr/local/bin/pgorbit
+COPY --from=build /usr/local/bin/node /usr/local/bin/
 COPY --from=build /opt/pgorbit /opt/pgorbit
 
 ENV PGORBIT_HOME=/var/lib/pgorbit LANG=C.UTF-8

@@ -128,8 +128,9 @@ async function inGroup<T>(
 const rate = ({ quick }: BenchContext, way: (typeof WAYS)[number]): Promise<Row> =>
   inGroup(way, quick ? 2 : 25, async ({ cluster, walBytes }) => {
     const length = quick ? 4 : 20;
+    const uri = await cluster.uri('--member', 'n1');
     const [{ tps }] = await Promise.all([
-      load(await cluster.uri('--member', 'n1'), length, ['--client=8']),
+      load(uri, length, ['--client=8']),
       sleep(length * 500).then(() => askMember(cluster, 'checkpoint')),
     ]);
     return { tps: Math.round(tps), walBytes: await walBytes() };

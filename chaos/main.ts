@@ -157,8 +157,7 @@ async function makeSharedStorage(undo: Undo[]): Promise<SessionOptions['shared']
  * @throws Error if the driver fails
  */
 function drive(lab: Lab, order: SessionOptions, onRound: (news: RoundNews) => void): Promise<void> {
-  const runner = [process.execPath, join(ROOT, 'scripts', 'run.mjs')];
-  const [execPath, ...execArgv] = lab.switch.command(runner);
+  const [execPath, ...execArgv] = lab.switch.command([process.execPath]);
   const child = fork(join(ROOT, 'chaos', 'driver.ts'), [JSON.stringify(order)], {
     execPath,
     execArgv,

@@ -168,7 +168,6 @@ async function main(names: string[]): Promise<void> {
     const lab = await Lab.create({ machines: [], clients: names });
     const [file, ...args] = lab.clients[0]!.command([
       process.execPath,
-      join(ROOT, 'scripts', 'run.mjs'),
       join(ROOT, 'chaos', 'sharded.ts'),
       ...process.argv.slice(2),
       '--inside',

@@ -38,11 +38,9 @@ const PROGRAMS = {
 
 const PAGE = 'console/page';
 
-// CommonJS packages call require() for Node's own modules. Node 20 has no `navigator`, without which
-// pg loads Node's whole HTTP client to find out where it runs. libpg-query reads its WebAssembly
+// CommonJS packages call require() for Node's own modules. libpg-query reads its WebAssembly
 // from __dirname, for which DIST is substituted.
 const PRELUDE = `const require = process.getBuiltinModule('module').createRequire(import.meta.url);
-const navigator = { userAgent: 'Node.js' };
 const DIST = import.meta.dirname + '/..';`;
 
 const at = (path) => resolve(import.meta.dirname, '..', path);
@@ -82,7 +80,7 @@ async function bundle(name, entryPoints, options = {}) {
     outdir: `${fresh}/${name}`,
     bundle: true,
     platform: 'node',
-    target: 'node20.19',
+    target: 'node26.4',
     format: 'esm',
     // Names and lines remain for stack traces.
     minifyWhitespace: true,

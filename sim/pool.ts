@@ -3,10 +3,8 @@
  * when it has finished the last one.
  */
 import { fork, type ChildProcess } from 'node:child_process';
-import { rm } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
-import { build } from 'esbuild';
 import type { Outcome } from './run.ts';
 import type { TopologyName } from './world/topology.ts';
 
@@ -24,13 +22,6 @@ const BATCH = 10;
  */
 const YOUNG = ['--max-semi-space-size=32'];
 const WORKER = fileURLToPath(new URL('./worker.ts', import.meta.url));
-/**
- * The workers run from one bundled file. tsx makes them much slower, because it assigns a name to
- * every closure at run time.
- */
-const BUNDLE = fileURLToPath(
-  new URL(`../node_modules/.cache/sim-${process.pid}.mjs`, import.meta.url),
-);
 
 export interface PoolOptions {
   first: number;
@@ -56,20 +47,11 @@ export async function runPool(options: PoolOptions): Promise<void> {
     return batch;
   };
   const size = Math.max(1, Math.min(availableParallelism(), Math.ceil(options.count / BATCH)));
-  await build({
-    entryPoints: [WORKER],
-    outfile: BUNDLE,
-    bundle: true,
-    platform: 'node',
-    format: 'esm',
-    packages: 'external',
-  });
-  const workers = Array.from({ length: size }, () => fork(BUNDLE, { execArgv: YOUNG }));
+  const workers = Array.from({ length: size }, () => fork(WORKER, { execArgv: YOUNG }));
   try {
     await Promise.all(workers.map((worker) => serve(worker, take, options.onOutcome)));
   } finally {
     for (const worker of workers) worker.kill();
-    await rm(BUNDLE);
   }
 }
 

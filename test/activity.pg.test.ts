@@ -52,7 +52,7 @@ describe('a group with a router', () => {
         statementsOff: ['main/n1', 'main/n2'],
         databases: [{ name: DATABASE, bytes: expect.any(Number), xidAge: expect.any(Number) }],
       });
-    await expect.poll(top).toMatchObject({ sessions: [], locks: [], problems: [] });
+    await expect.poll(() => top()).toMatchObject({ sessions: [], locks: [], problems: [] });
     for (const args of ['--db x', '--member x', '--sort x', 'end 4711', 'end 0123456789', 'ned'])
       expect([args, (await cluster.cli('top', ...args.split(' '))).code]).toEqual([args, 2]);
   });
@@ -204,7 +204,7 @@ describe('a sharded cluster', () => {
       [first, second, third].map((one) => ({ client: addressOf(one), via: 'co1' })),
     );
     expect(tree[1]!.group).not.toBe(tree[2]!.group);
-    await expect.poll(top).toMatchObject({ counts: { sessions: 3, waiting: 2 } });
+    await expect.poll(() => top()).toMatchObject({ counts: { sessions: 3, waiting: 2 } });
     await cluster.must('top', 'cancel', tree[2]!.id);
     await cluster.must('top', 'end', tree[0]!.id);
     expect(await Promise.all(outcomes)).toEqual(['done', expect.stringContaining('canceling')]);
@@ -213,11 +213,11 @@ describe('a sharded cluster', () => {
   test('`top enable` covers all nodes, also one that is added later', async () => {
     await cluster.must('top', 'enable');
     await runAt(uri, update(0), 'update orders set n = 2', READ);
-    await expect.poll(top).toMatchObject({ statementsOff: [], problems: [] });
+    await expect.poll(() => top()).toMatchObject({ statementsOff: [], problems: [] });
     expect((await queries()).filter((one) => !/orders|count|^begin|^commit$/i.test(one))).toEqual(
       [],
     );
     await cluster.must('add', 'datanode', '--port', String(cluster.firstPort + 23));
-    await expect.poll(top).toMatchObject({ statementsOff: [], problems: [] });
+    await expect.poll(() => top()).toMatchObject({ statementsOff: [], problems: [] });
   });
 });

@@ -126,7 +126,9 @@ test('`up` keeps a change from the API unless it is given the outdated file', as
 test('the members are restarted although the command was killed before', async () => {
   const repair = await breakReplica('n3');
   const setting = cluster.start(['set', 'shared_buffers=40MB']);
-  await expect.poll(progressOf, WAIT).toMatchObject({ command: 'pgorbit set', stuck: true });
+  await expect
+    .poll(() => progressOf(), WAIT)
+    .toMatchObject({ command: 'pgorbit set', stuck: true });
   // The command gives up its lock when it has updated the files of this machine.
   await expect.poll(() => readdir(join(cluster.home, 'test')), WAIT).not.toContain('up.lock');
   expect(await userFile()).toContain('40MB');
@@ -134,7 +136,7 @@ test('the members are restarted although the command was killed before', async (
   expect(await askMember(cluster, 'show shared_buffers')).not.toBe('40MB');
   expect((await cluster.cli('status')).stdout).toContain('`pgorbit set` is in progress');
   repair();
-  await expect.poll(progressOf, WAIT).toMatchObject({ state: 'done' });
+  await expect.poll(() => progressOf(), WAIT).toMatchObject({ state: 'done' });
   await expectEverywhere('shared_buffers', '40MB');
 });
 
@@ -164,7 +166,9 @@ test('a new leader continues a change, and restarts no member twice', async () =
 test('a stuck change blocks neither a switchover nor the change that corrects it', async () => {
   await breakReplica('n3');
   const setting = cluster.start(['set', 'shared_buffers=56MB']);
-  await expect.poll(progressOf, WAIT).toMatchObject({ command: 'pgorbit set', stuck: true });
+  await expect
+    .poll(() => progressOf(), WAIT)
+    .toMatchObject({ command: 'pgorbit set', stuck: true });
   await cluster.must('switchover', '--to', 'n2');
   await expect.poll(() => readdir(join(cluster.home, 'test')), WAIT).not.toContain('up.lock');
   await cluster.must('remove', 'n3');

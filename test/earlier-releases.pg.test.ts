@@ -1,6 +1,6 @@
 /** Clusters and backups of earlier releases, which this release takes over while clients write. */
 import { spawn } from 'node:child_process';
-import { readdir, writeFile } from 'node:fs/promises';
+import { readdir, rename, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { RELEASE } from '../src/contract/release.ts';
@@ -68,7 +68,11 @@ async function runUnit(machine: TestCluster): Promise<number> {
   const { units } = await machine.must<{ units: Unit[] }>('agent', 'install-service', '--print');
   const line = /^ExecStart=(.*)$/m.exec(units[0]!.text)![1]!;
   // systemd's escapes become the shell's.
-  const command = line.replaceAll('$$', '\\$').replaceAll('%%', '%');
+  const escaped = line.replaceAll('$$', '\\$').replaceAll('%%', '%');
+  // The unit's Node is a link, so that a test can replace it.
+  const node = join(machine.folder, 'node');
+  await symlink(process.execPath, node);
+  const command = escaped.replace(process.execPath, node);
   // From 0.4.0 on, the output goes to the journal.
   const log = /^StandardOutput=append:(.*)$/m.exec(units[0]!.text)?.[1] ?? '/dev/null';
   const loop = `while :; do ${command} >>${log} 2>&1; sleep 1; done`;
@@ -325,6 +329,16 @@ groups:
           expect(elsewhere.stderr).toContain('the systemd unit of h2 would start');
           expect(elsewhere.code).toBe(3);
           for (const machine of [here, there]) await install(machine, ROOT);
+
+          const node = join(there.folder, 'node');
+          await rename(node, `${node}.kept`);
+          await writeFile(node, '#!/bin/sh\necho v20.19.0\n', { mode: 0o755 });
+          expect(await there.cli('up')).toMatchObject({
+            code: 3,
+            stderr: expect.stringContaining('which is not Node 26.4 or later'),
+          });
+          await rename(`${node}.kept`, node);
+
           await undisturbed(here, [uri], async () => {
             await here.must('up');
             expect(await there.must('up')).toMatchObject({

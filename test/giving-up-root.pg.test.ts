@@ -8,8 +8,8 @@ import { TestCluster } from './support/cluster.ts';
 import { quorumManifest } from './support/manifest.ts';
 import { runProgram, type Ended } from './support/program.ts';
 
-/** A Node 20 that uses the system's libuv, such as Debian 13's or conda-forge's. */
-const NODE = process.env['PGORBIT_NODE_20'];
+/** A Node that uses the system's libuv, such as conda-forge's. */
+const NODE = process.env['PGORBIT_SHARED_NODE'];
 const user = await postgresOsUser();
 
 async function prepare(...node: [string, ...string[]]) {
@@ -33,7 +33,7 @@ async function prepare(...node: [string, ...string[]]) {
 }
 
 test.skipIf(user === null || NODE === undefined)(
-  "a distribution's Node runs servers, a logger and routers (needs root and PGORBIT_NODE_20)",
+  "a distribution's Node runs servers, a logger and routers (needs root and PGORBIT_SHARED_NODE)",
   async () => {
     const { cluster, file, run } = await prepare(NODE!);
     expect(await run('up', file)).toMatchObject({ code: 0 });

@@ -11,10 +11,11 @@ import { endOfLifeWarning } from '../scripts/package/node.ts';
 import { COMMANDS } from '../src/cli/commands/index.ts';
 import { RELEASE } from '../src/contract/release.ts';
 import { ROOT } from './support/built.ts';
+import { nodeLicenseOptions } from './support/node-license.ts';
 import { type Ended, mustRun, runProgram, type Running, startProgram } from './support/program.ts';
 import { makeFolder } from './support/stale.ts';
 
-const CONDAS_NODE = process.env['PGORBIT_NODE_20'];
+const CONDAS_NODE = process.env['PGORBIT_SHARED_NODE'];
 const IS_POSSIBLE =
   process.getuid?.() === 0 &&
   existsSync('/usr/bin/dpkg-deb') &&
@@ -41,12 +42,13 @@ test.each([
   ['--only=rpm', 'must be deb or tar'],
   ['--maintainer=nobody', 'must have the form'],
   ['--node=/bin/true', 'is not a Node'],
+  ['--node-license=/none', "Node's LICENSE is missing|not self-contained"],
 ])('the build refuses %s', async (option, message) => {
-  expect(await build(option)).toMatchObject({ code: 1, stderr: expect.stringContaining(message) });
+  expect(await build(option)).toMatchObject({ code: 1, stderr: expect.stringMatching(message) });
 });
 
 test.skipIf(CONDAS_NODE === undefined)(
-  'the build refuses a Node with libraries of its own (needs PGORBIT_NODE_20)',
+  'the build refuses a Node with libraries of its own (needs PGORBIT_SHARED_NODE)',
   async () => {
     expect((await build('--node', CONDAS_NODE!)).stderr).toMatch(/not self-contained.*libuv/);
   },
@@ -57,6 +59,8 @@ describe.skipIf(!IS_POSSIBLE)('the package (needs root, dpkg and a self-containe
   let machine: Running | undefined;
   let init: string;
 
+  const buildHere = (...args: string[]): Promise<Ended> =>
+    build('--out', folder, ...nodeLicenseOptions(folder), ...args);
   const attempt = (script: string): Promise<Ended> =>
     runProgram('nsenter', ['-t', init, '-m', '-p', '-n', 'bash', '-ec', `cd; ${script}`], {
       env: { PATH: '/usr/sbin:/usr/bin:/sbin:/bin', HOME: folder },
@@ -96,7 +100,7 @@ describe.skipIf(!IS_POSSIBLE)('the package (needs root, dpkg and a self-containe
   });
 
   test('is built and installed, and needs no program of the PATH', async () => {
-    const { stdout, stderr } = await build('--out', folder, '--maintainer', MAINTAINER);
+    const { stdout, stderr } = await buildHere('--maintainer', MAINTAINER);
     const outdated = endOfLifeWarning(Number.parseInt(process.versions.node), new Date());
     expect(stderr).toBe(outdated === null ? '' : `warning: ${outdated}\n`);
     const deb = stdout.trim().split('\n').at(-1)!;
@@ -122,7 +126,7 @@ describe.skipIf(!IS_POSSIBLE)('the package (needs root, dpkg and a self-containe
     }))
       expect(await sh(`cat /usr/share/${file}`)).toContain(`completion ${shell}`);
     expect(await sh('cat /usr/share/doc/pgorbit/copyright')).toMatch(
-      /Apache-2.0[^]*Node.js is licensed[^]*= koffi[^]*= node-addon-api[^]*commander[^]*protobuf-c/,
+      /Apache-2.0[^]*Node.js is licensed[^]*= koffi[^]*= node-addon-api[^]*commander[^]*Lukas Fittl/,
     );
   });
 
@@ -158,7 +162,7 @@ describe.skipIf(!IS_POSSIBLE)('the package (needs root, dpkg and a self-containe
     expect(await obstacles()).toEqual(['cluster shop in /srv']);
 
     const before = await sh(`cat ${LIB}/dist/BUILD`);
-    const { stdout } = await build('--out', folder, '--revision=2', '--only=deb');
+    const { stdout } = await buildHere('--revision=2', '--only=deb');
     expect(stdout).toMatch(/^.*-2_\w+\.deb\n$/);
     expect(await sh('dpkg --install *-2_*.deb')).toContain('pgorbit up');
     expect(await sh(`cat ${LIB}/dist/BUILD`)).not.toBe(before);

@@ -15,15 +15,15 @@ test('the build has the licenses of the C code in the SQL parser', () => {
   for (const holder of [
     'PostgreSQL Global Development Group',
     'Lukas Fittl',
-    'protobuf-c authors',
     'Yann Collet',
     'Emscripten authors',
     'Rich Felker',
   ])
     expect(licenses).toContain(holder);
   // A new release of the parser may contain other libraries, whose assertions name their files.
-  const libraries = new Set(read('dist/libpg-query.wasm').match(/(?<=vendor\/)[\w-]+/g));
-  expect([...libraries]).toEqual(['protobuf-c']);
+  const files = read('dist/libpg-query.wasm').match(/\b(vendor|src)\/[\w/-]+\.c\b/g);
+  expect(files).toContain('src/pg_query_scan.c');
+  expect(files!.filter((file) => file.startsWith('vendor/'))).toEqual([]);
 });
 
 test("Debian's copyright file loses only the terms of the Apache License", () => {
@@ -35,10 +35,6 @@ test("Debian's copyright file loses only the terms of the Apache License", () =>
 });
 
 test.each([
-  [20, '2026-04-30'],
-  [22, '2027-04-30'],
-  [23, '2025-06-01'],
-  [25, '2026-06-01'],
   [26, '2029-04-30'],
   [27, '2030-04-30'],
 ])('Node %i gets a warning after %s', (major, end) => {

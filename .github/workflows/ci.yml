@@ -18,8 +18,8 @@ jobs:
     # .ci/run starts no test after 40 minutes, and waits for those that are running.
     timeout-minutes: 90
     container:
-      # .ci/run needs root on Debian 12, and Node 20 is the oldest that pgorbit supports.
-      image: node:20-bookworm
+      # .ci/run needs root on Debian 12.
+      image: node:26-bookworm
       # The tests make namespaces, cgroups and mounts, and need the loop devices that appear in /dev
       # while they run. --init reaps the processes that they kill. The volume keeps their data off
       # the container's overlay file system.

@@ -22,7 +22,7 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           # This Node goes into the packages, so it has to have the latest security fixes.
-          node-version: 24
+          node-version: 26
           check-latest: true
           package-manager-cache: false
       - name: Compare the tag with the version

@@ -14,7 +14,7 @@ export async function runApart(args: readonly string[], release?: string): Promi
   const { child, ended } = startProgram(
     // Ctrl-C must reach it only once, from here: a second signal would end its cleanup.
     'setsid',
-    [process.execPath, 'scripts/run.mjs', 'bench/main.ts', ...args, '--json'],
+    [process.execPath, 'bench/main.ts', ...args, '--json'],
     { cwd: release === undefined ? ROOT : await prepare(release) },
   );
   child.stderr!.pipe(process.stderr);

@@ -17,7 +17,6 @@ export class ChaosClient {
     this.name = name;
     const [file, ...args] = place.command([
       process.execPath,
-      join(ROOT, 'scripts', 'run.mjs'),
       join(ROOT, 'chaos', 'clients', 'main.ts'),
     ]);
     this.#child = spawn(file, args, { stdio: ['ignore', 'inherit', 'inherit', 'ipc'], cwd: ROOT });

@@ -125,7 +125,7 @@ describe.skipIf(reason !== null)(`a lab${reason === null ? '' : ` (skipped: ${re
       one.start(['touch', 'file']);
       console.log(folder);
       setInterval(() => {}, 1000);`;
-      const args = ['--import=tsx', '--input-type=module', '--eval', script];
+      const args = ['--input-type=module', '--eval', script];
       const creator = startProgram(process.execPath, args, { cwd: ROOT });
       const folder = String((await once(creator.child.stdout!, 'data'))[0]).trim();
       const processes = new Lab(folder).machine('one').place.processes();

@@ -10,7 +10,7 @@ import { endOfLifeWarning, examineNode } from './node.ts';
 import { writeTree } from './tree.ts';
 
 const USAGE =
-  'usage: npm run package -- [--node PATH] [--out DIR] [--revision N] [--maintainer CONTACT] [--only deb|tar] [--quick]';
+  'usage: npm run package -- [--node PATH] [--node-license FILE] [--out DIR] [--revision N] [--maintainer CONTACT] [--only deb|tar] [--quick]';
 
 /** npm runs a script in the project's folder, wherever it was called. */
 const given = (path: string): string => resolve(process.env['INIT_CWD'] ?? '.', path);
@@ -21,6 +21,7 @@ async function main(): Promise<void> {
   const { values } = parseArgs({
     options: {
       node: { type: 'string', default: process.execPath },
+      'node-license': { type: 'string' },
       out: { type: 'string', default: resolve('packages') },
       revision: { type: 'string', default: '1' },
       maintainer: { type: 'string' },
@@ -29,12 +30,12 @@ async function main(): Promise<void> {
       help: { type: 'boolean' },
     },
   });
-  const { revision, only, quick } = values;
+  const { revision, only, quick, 'node-license': license } = values;
   if (values.help) return console.log(USAGE);
   if (!/^[1-9]\d*$/.test(revision)) throw new Error('--revision must be a positive integer');
   if (![undefined, 'deb', 'tar'].includes(only)) throw new Error('--only must be deb or tar');
   const maintainer = only === 'tar' ? null : maintainerOf(values.maintainer, warn);
-  const node = examineNode(given(values.node));
+  const node = examineNode(given(values.node), license === undefined ? license : given(license));
   const date = new Date();
   const outdated = endOfLifeWarning(node.major, date);
   if (outdated !== null) warn(outdated);

@@ -1,6 +1,7 @@
 /** Checks that a Node can go into a package, and finds out what it needs of a machine. */
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { isSupportedNode, REQUIRED_NODE } from '../../src/system/node-version.ts';
 import { outputOf } from './output.ts';
 
 export interface NodeBuild {
@@ -26,30 +27,31 @@ const SYSTEM_LIBRARIES: Readonly<Record<string, string>> = {
 /** The libraries in the output of ldd. Pure. */
 const librariesIn = (ldd: string): string[] => ldd.match(/(?<=^\t)lib\S+(?= =>)/gm) ?? [];
 
-export function examineNode(path: string): NodeBuild {
+export const findLicense = (program: string): string | undefined =>
+  ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/doc/nodejs/copyright']
+    .map((name) => join(dirname(program), '..', name))
+    .find((file) => existsSync(file));
+
+export function examineNode(path: string, givenLicense?: string): NodeBuild {
   // The path may be that of a version manager's script.
   const answer = outputOf(path, ['-p', '`${process.arch} ${process.version} ${process.execPath}`']);
-  const [, major, program] = new RegExp(`^${process.arch} v(\\d+)\\S* (/.*)\n$`).exec(answer) ?? [];
-  if (program === undefined) throw new Error(`${path} is not a Node for ${process.arch}. ${HINT}`);
+  const [, version, program] = new RegExp(`^${process.arch} v(\\S+) (/.*)\n$`).exec(answer) ?? [];
+  if (version === undefined || program === undefined)
+    throw new Error(`${path} is not a Node for ${process.arch}. ${HINT}`);
+  if (!isSupportedNode(version)) throw new Error(`${path} is not ${REQUIRED_NODE}. ${HINT}`);
   const others = librariesIn(outputOf('ldd', [program])).filter((one) => !SYSTEM_LIBRARIES[one]);
   if (others.length > 0)
     throw new Error(`${path} is not self-contained: it needs ${others.join(', ')}. ${HINT}`);
-  const license = ['LICENSE', 'share/doc/nodejs/LICENSE', 'share/doc/nodejs/copyright']
-    .map((name) => join(dirname(program), '..', name))
-    .find((file) => existsSync(file));
-  if (license === undefined)
-    throw new Error(`Node's LICENSE is missing in ${join(dirname(program), '..')}. ${HINT}`);
-  return { program, license, major: Number(major) };
+  const license = givenLicense ?? findLicense(program);
+  if (license === undefined || !existsSync(license))
+    throw new Error(
+      `Node's LICENSE is missing at ${license ?? join(dirname(program), '..')}. Name the file of Node ${version} with --node-license.`,
+    );
+  return { program, license, major: Number.parseInt(version) };
 }
 
-/**
- * The last day of security updates, by the schedule of github.com/nodejs/Release. Until 26 there
- * were two releases a year, of which the odd one was short-lived. Pure.
- */
-function endOfLife(major: number): string {
-  if (major > 26) return `${2003 + major}-04-30`;
-  return major % 2 === 0 ? `${2016 + major / 2}-04-30` : `${2014 + (major - 1) / 2}-06-01`;
-}
+/** The last day of security updates, by the schedule of github.com/nodejs/Release. Pure. */
+const endOfLife = (major: number): string => `${2003 + major}-04-30`;
 
 /** Returns null while this Node is supported. Pure. */
 export function endOfLifeWarning(major: number, now: Date): string | null {

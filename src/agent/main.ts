@@ -10,6 +10,7 @@ import { runAgent } from './process/run.ts';
 import { openJournal } from './process/unit.ts';
 import { PgorbitError, toReport } from '../system/errors.ts';
 import { createLog } from '../system/log.ts';
+import { isSupportedNode, REQUIRED_NODE } from '../system/node-version.ts';
 import { leadsSession } from '../system/proc.ts';
 import { guardSearchPaths } from '../system/paths/search-path.ts';
 import { useOwnUmask } from '../system/umask.ts';
@@ -34,6 +35,12 @@ try {
   const replace = values.replace === true || values['take-over'] === true;
   if (home === undefined || cluster === undefined || host === undefined)
     throw new PgorbitError('usage', 'an agent needs --home, --cluster and --host');
+  if (!isSupportedNode(process.version))
+    throw new PgorbitError(
+      'unsafe',
+      `pgorbit needs ${REQUIRED_NODE}; ${process.execPath} is ${process.versions.node}`,
+      { hint: 'install it, and run `pgorbit agent install-service --now` with it' },
+    );
   const kept = values.replace !== true && leadsSession(process.pid);
   process.exitCode = await runAgent({ home, cluster, host, replace, kept, log, journal });
 } catch (error) {

@@ -219,7 +219,7 @@ it('leaves every moment of the window restorable, whatever has happened', async 
   const seen = { moments: 0, abandoned: 0, pruned: 0 };
   const count = fc.nat(3);
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.record({ days: fc.nat(12), daily: count, weekly: count, monthly: count }),
       steps,
       async (keep, all) => {

@@ -218,7 +218,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
   it('a killed backup is not listed, and the next one removes its files', async () => {
     const options = await takeOptions(server, cleanup);
     const once = fileURLToPath(new URL('testing/take-once.ts', import.meta.url));
-    const child = spawn(process.execPath, ['--import', 'tsx', once], {
+    const child = spawn(process.execPath, [once], {
       stdio: ['pipe', 'pipe', 'inherit'],
     });
     child.stdin.end(

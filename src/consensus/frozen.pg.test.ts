@@ -44,7 +44,7 @@ describe('agents that are frozen', () => {
     for (const host of HOSTS) {
       const program = fileURLToPath(new URL('testing/child.ts', import.meta.url));
       const child = fork(program, [host, join(dir, host), HOSTS.join(',')], {
-        execArgv: ['--import', 'tsx'],
+        execArgv: [],
       });
       child.on(
         'message',

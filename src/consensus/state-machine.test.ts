@@ -74,14 +74,14 @@ describe('StateMachine', () => {
     expect(() => behind.restore('{"v":2}')).toThrow(/version 2/);
   });
 
-  it('has the same state whether it applied every entry or started from a snapshot', () => {
+  it('has the same state whether it applied every entry or started from a snapshot', async () => {
     const command = record({
       id: nat(30),
       key: constantFrom('a', 'b', 'c'),
       revision: nat(6),
       value: option(nat(3)),
     }).map(({ id, key, revision, value }) => cas(`${id}`, key, revision, value));
-    assert(
+    await assert(
       property(array(command, { maxLength: 40 }), nat(40), (commands, cut) => {
         const whole = new StateMachine();
         const results = commands.map((data) => whole.apply(data).result);

@@ -34,6 +34,11 @@ const now = [
         unrepresentable: 'any',
         override: ({ zodSchema, jsonSchema }) => {
           if (zodSchema instanceof z.ZodCustom) Object.assign(jsonSchema, { properties: {} });
+          // Zod rewrites a pattern that has flags, in a way that differs between its releases.
+          for (const check of (zodSchema instanceof z.ZodString && zodSchema.def.checks) || []) {
+            const { pattern } = Reflect.get(check, '_zod').def as { pattern?: RegExp };
+            if (pattern?.ignoreCase) jsonSchema.pattern = pattern.source;
+          }
         },
       }) as JsonSchema,
     ),

@@ -27,9 +27,9 @@ function unquote(text: string): string {
     );
 }
 
-test('quotes any value on one line so that PostgreSQL reads it back unchanged', () => {
+test('quotes any value on one line so that PostgreSQL reads it back unchanged', async () => {
   expect(quoteSetting("it's \\x")).toBe("'it''s \\\\x'");
-  assert(
+  await assert(
     property(
       string({ unit: 'grapheme' }).filter((value) => !value.includes('\0')),
       (value) => {

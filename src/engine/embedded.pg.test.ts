@@ -41,11 +41,9 @@ test('concurrent installations of the embedded PostgreSQL produce one complete c
 test('after a removal is killed halfway, the next installation produces a working copy', async () => {
   const bin = (await installEmbedded(home))!;
   const program = `import { removeEngines } from ${JSON.stringify(join(import.meta.dirname, 'embedded.ts'))}; await removeEngines(${JSON.stringify(home)});`;
-  const removing = spawn(
-    process.execPath,
-    ['--import', 'tsx', '--input-type=module', '-e', program],
-    { stdio: 'inherit' },
-  );
+  const removing = spawn(process.execPath, ['--input-type=module', '-e', program], {
+    stdio: 'inherit',
+  });
   const ended = once(removing, 'exit');
   while (removing.exitCode === null && existsSync(join(bin, 'postgres'))) await sleep(1);
   removing.kill('SIGKILL');

@@ -81,12 +81,7 @@ describe.each(
     const options = { ...instance, cgroupName };
     const agent = spawn(
       process.execPath,
-      [
-        '--import',
-        'tsx',
-        join(import.meta.dirname, 'testing/start-and-leave.ts'),
-        JSON.stringify(options),
-      ],
+      [join(import.meta.dirname, 'testing/start-and-leave.ts'), JSON.stringify(options)],
       { stdio: ['ignore', 'pipe', 'inherit'] },
     );
     const output = text(agent.stdout);

@@ -62,7 +62,7 @@ test.each([
   expect(await waiting()).toBe(1);
   await expect.poll(() => outcome('template1')).toBe('passed');
   await holder.query('commit');
-  await expect.poll(outcome).toBe('passed');
+  await expect.poll(() => outcome()).toBe('passed');
 });
 
 test('the server ends a statement that an agent has given up', async () => {

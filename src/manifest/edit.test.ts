@@ -272,8 +272,8 @@ describe('edits of manifests in any layout', () => {
     fc.string({ maxLength: 12 }).filter((s) => !/\p{Cc}/u.test(s)),
   );
 
-  it('change only the setting that is set or removed', () => {
-    fc.assert(
+  it('change only the setting that is set or removed', async () => {
+    await fc.assert(
       fc.property(
         layouts,
         fc.constantFrom('a', 'b', 'B', 'work_mem'),
@@ -293,8 +293,8 @@ describe('edits of manifests in any layout', () => {
     );
   });
 
-  it('change only the member that is added, and removing it restores the text', () => {
-    fc.assert(
+  it('change only the member that is added, and removing it restores the text', async () => {
+    await fc.assert(
       fc.property(
         layouts,
         fc.constantFrom<Role>('replica', 'standby', 'logger'),
@@ -319,8 +319,8 @@ describe('edits of manifests in any layout', () => {
     );
   });
 
-  it('change only the member that is removed', () => {
-    fc.assert(
+  it('change only the member that is removed', async () => {
+    await fc.assert(
       fc.property(
         layouts.filter((l) => l.members.length > 1),
         fc.nat(),
@@ -336,8 +336,8 @@ describe('edits of manifests in any layout', () => {
     );
   });
 
-  it('change only the role that is set', () => {
-    fc.assert(
+  it('change only the role that is set', async () => {
+    await fc.assert(
       fc.property(
         layouts.filter((l) => l.members.length > 1),
         fc.nat(),
@@ -371,8 +371,8 @@ describe('edits of the hosts', () => {
 
   const h2 = { name: 'h2', address: '127.0.0.2', port: null };
 
-  it('leave members that name no host where they are, in any layout', () => {
-    fc.assert(
+  it('leave members that name no host where they are, in any layout', async () => {
+    await fc.assert(
       fc.property(layouts, (layout) => {
         const before = write(layout);
         const edited = addHost(before, h2);

@@ -267,7 +267,7 @@ groups:
 });
 
 describe('loading an invalid manifest', () => {
-  it('never throws, whatever the text is', () => {
+  it('never throws, whatever the text is', async () => {
     const bits = fc.constantFrom(
       'cluster',
       'hosts',
@@ -302,7 +302,7 @@ describe('loading an invalid manifest', () => {
       '\r\n',
       '成',
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(bits, { maxLength: 25 }), (parts) => {
         const text = parts.join('');
         const loaded = loadManifest(text, { file: 'm.yaml', baseDir: '/' });

@@ -10,10 +10,10 @@ const disk = (id: string, free: number): Disk => ({
   totalBytes: 2000 * MB,
 });
 
-test('freeing what the hint asks for is enough', () => {
+test('freeing what the hint asks for is enough', async () => {
   const size = integer({ min: 0, max: 2 ** 32 });
   const work = constantFrom('restore', 'upgrade', 'copy', 'undo', 'reclone', 'rewind');
-  assert(
+  await assert(
     property(work, size, size, size, (kind, freeBytes, dataBytes, walBytes) => {
       const on = (free: number) =>
         shortageOf(kind, [{ disk: { ...disk('a', 0), freeBytes: free }, dataBytes, walBytes }]);

@@ -2,7 +2,6 @@
  * Computes the SHOW commands of the database `pgorbit` from the rows of all workers. Columns that
  * pgbouncer has, too, have its names and units. Pure.
  */
-import { groupBy } from '../system/group-by.ts';
 import { hasDatabase, hasEndpoint } from './compat.ts';
 import { newTotals } from './session/meter.ts';
 
@@ -146,7 +145,7 @@ export function tablesOf({ read, settings, version }: Shown): Record<string, () 
 }
 
 function groupsOf(rows: Table, ...columns: string[]): Table[] {
-  const groups = groupBy(rows, (row) => JSON.stringify(columns.map((name) => row[name])));
+  const groups = Map.groupBy(rows, (row) => JSON.stringify(columns.map((name) => row[name])));
   return [...groups.values()];
 }
 

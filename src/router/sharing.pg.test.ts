@@ -130,7 +130,7 @@ it('a Terminate message in place of the startup packet gets no answer', async ()
   await start(1);
   const socket = connect(router.port, '127.0.0.1');
   const received: Buffer[] = [];
-  socket.on('data', (bytes) => received.push(bytes)).write('X\0\0\0\x04');
+  socket.on('data', (bytes: Buffer) => received.push(bytes)).write('X\0\0\0\x04');
   await once(socket, 'close');
   expect(received).toEqual([]);
 });

@@ -21,8 +21,8 @@ describe('positions', () => {
     },
   );
 
-  it('parses every formatted position', () => {
-    fc.assert(
+  it('parses every formatted position', async () => {
+    await fc.assert(
       fc.property(fc.bigInt(0n, MAX_LSN), (value) => {
         expect(lsn.parseLsn(lsn.formatLsn(value))).toBe(value);
       }),
@@ -57,9 +57,9 @@ describe('segments', () => {
     expect(lsn.parseSegmentName('00000002.history', MB)).toBeNull();
   });
 
-  it('finds the segment of any position, at any size', () => {
+  it('finds the segment of any position, at any size', async () => {
     const sizes = Array.from({ length: 11 }, (_, i) => MB << i);
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.bigInt(0n, MAX_LSN - 0x4000_0000n),
         fc.constantFrom(...sizes),

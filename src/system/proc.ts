@@ -5,7 +5,6 @@
  */
 import { basename } from 'node:path';
 import { isOutOfDescriptors } from './errors.ts';
-import { groupBy } from './group-by.ts';
 import { readdirSync, readFileSync, readlinkSync, statSync } from './paths/fs.ts';
 
 export interface ProcessId {
@@ -121,7 +120,7 @@ export const leadsSession = (pid: number): boolean => statOf(pid)?.session === p
 
 /** The processes `roots` and all their descendants, parents before children. */
 export function withDescendants(roots: readonly number[]): number[] {
-  const children = groupBy(allPids(), parentOf);
+  const children = Map.groupBy(allPids(), parentOf);
   const found = new Set(roots);
   for (const pid of found) for (const child of children.get(pid) ?? []) found.add(child);
   return [...found];

@@ -29,7 +29,7 @@ const lock = (port = 1): Promise<ProcessLock<Details>> =>
 it('only one of many processes takes over the lock of a dead owner', async () => {
   const contenders = Array.from({ length: 6 }, () =>
     fork(new URL('./testing/lock-contender.ts', import.meta.url), {
-      execArgv: ['--import', 'tsx'],
+      execArgv: [],
     }),
   );
   onTestFinished(() => contenders.forEach((child) => void child.kill('SIGKILL')));

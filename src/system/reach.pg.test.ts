@@ -112,8 +112,6 @@ describe.skipIf(process.getuid?.() !== 0)(
       const { stdout } = await run('setpriv', [
         '--bounding-set=-sys_admin',
         process.execPath,
-        '--import',
-        'tsx',
         script,
         join(closed, 'home', 'deep'),
       ]);

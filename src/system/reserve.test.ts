@@ -25,7 +25,7 @@ it('lets a process go on, and end, whose log finds no space', () => {
     for (const background of [true, false]) createLog({ background }).info({}, 'lost');
     log('info', 'lost');
     setTimeout(() => process.exit(7), 50);`;
-  const args = ['--import', 'tsx', '--input-type=module', '-e', code];
+  const args = ['--input-type=module', '-e', code];
   const { status } = spawnSync(process.execPath, args, {
     stdio: ['ignore', full, full],
     timeout: 60_000,

@@ -66,10 +66,6 @@ function write(fd: number, option: number, value: number): boolean {
   return loadSocketCalls()?.set(fd, TCP, option, WORDS, 4) === 0;
 }
 
-/** Sets what Node can't: the interval and number of probes. Returns whether that has worked. */
-export const setProbes = (fd: number): boolean =>
-  write(fd, KEEPINTVL, KEEPALIVE.interval) && write(fd, KEEPCNT, KEEPALIVE.count);
-
 /**
  * Whether the peer has answered nothing for as long as the socket's keepalives allow. A socket with
  * a user timeout is left to the kernel. Where the kernel allows it, this also keeps the pauses

@@ -9,10 +9,10 @@ test('counts bytes with one owner as exclusive, and bytes with two owners as sha
   expect(accountRanges([])).toEqual({ exclusive: [], shared: 0 });
 });
 
-test('gives the same result as counting every byte', () => {
+test('gives the same result as counting every byte', async () => {
   const range = tuple(integer({ min: 0, max: 60 }), integer({ min: 1, max: 20 }));
   const owner = array(array(range, { maxLength: 5 }), { maxLength: 3 });
-  assert(
+  await assert(
     property(array(owner, { minLength: 1, maxLength: 4 }), (owners) => {
       const bytes = owners.map(
         (files) =>

@@ -24,8 +24,8 @@ describe('crc32c', () => {
     expect(crc32c(new Uint8Array(0))).toBe(0);
   });
 
-  it('agrees with the definition, however the bytes are cut', () => {
-    fc.assert(
+  it('agrees with the definition, however the bytes are cut', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), fc.nat(), fc.nat(), (bytes, a, b) => {
         const cuts = [0, a % (bytes.length + 1), b % (bytes.length + 1), bytes.length].sort(
           (x, y) => x - y,
@@ -73,7 +73,7 @@ describe('crc32c', () => {
     }
   });
 
-  it('gives correct results for interleaved streams, however they are split', () => {
+  it('gives correct results for interleaved streams, however they are split', async () => {
     const bytes = Uint8Array.from(
       { length: 3 * FOLD_BYTES.most },
       (_, i) => (Math.imul(i, 0x9e3779b1) >>> 11) ^ (i >>> 9),
@@ -82,7 +82,7 @@ describe('crc32c', () => {
       fc.oneof(fc.nat(8), fc.nat(900), fc.nat(40_000), fc.constant(FOLD_BYTES.most + 700)),
       { maxLength: 12 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(pieces, { minLength: 1, maxLength: 3 }), (streams) => {
         const sums = streams.map(() => new Crc32cStream());
         const ends = streams.map(() => 0);

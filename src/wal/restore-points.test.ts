@@ -28,10 +28,10 @@ function walWith(bytes: Buffer, start: number): { wal: Buffer; end: number } {
   return { wal, end: Math.ceil(at / 8) * 8 };
 }
 
-test('a point is found once, wherever pages, segments and pieces divide its record', () => {
+test('a point is found once, wherever pages, segments and pieces divide its record', async () => {
   const starts = fc.tuple(fc.constantFrom(8192, SEGMENT), fc.integer({ min: 1, max: 20 }));
   const cuts = fc.uniqueArray(fc.integer({ min: -200, max: 200 }), { maxLength: 6 });
-  fc.assert(
+  await fc.assert(
     fc.property(starts, cuts, ([boundary, words], near) => {
       const { wal, end } = walWith(record('vor der Änderung'), boundary - 8 * words);
       const edges = [0, ...near.map((one) => boundary + one).sort((a, b) => a - b), wal.length];

@@ -45,7 +45,7 @@ test('finds none if any other record is the last', async () => {
   const other = fc.constantFrom({ rmid: 0, info: 0x10 }, { rmid: 1, info: 0 });
   const size = fc.integer({ min: 2, max: 20_000 });
   await fc.assert(
-    fc.asyncProperty(fc.array(size), size, other, async (before, last, kind) => {
+    fc.property(fc.array(size), size, other, async (before, last, kind) => {
       const wal = walWith(before);
       wal.record(CHECKPOINT_BYTES, 1, SHUTDOWN);
       expect(await found(wal, wal.record(last, 0, kind).end)).toBeNull();

@@ -46,13 +46,13 @@ const across = (wal: WalBuilder, offset: number): number =>
   wal.records.findIndex((r) => at(r.start) < offset && at(r.end) > offset);
 
 describe('a walk over intact WAL', () => {
-  it('ends after the last record, whatever the lengths and wherever the chunks are cut', () => {
+  it('ends after the last record, whatever the lengths and wherever the chunks are cut', async () => {
     const length = fc.oneof(
       fc.integer({ min: 0, max: 300 }),
       fc.integer({ min: 8000, max: 8400 }),
       fc.integer({ min: 0, max: 40_000 }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(length, { minLength: 1, maxLength: 60 }),
         fc.integer({ min: 1, max: 9 }),
@@ -126,8 +126,8 @@ describe('a walk stops exactly after the last complete record', () => {
     expect(stopAfter((bytes) => bytes.writeUInt32LE(23, record))).toEqual(['length', 137]);
   });
 
-  it('at a torn record, cut at any byte', () => {
-    fc.assert(
+  it('at a torn record, cut at any byte', async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: 298 }), fc.nat(), (index, cut) => {
         const wal = build();
         for (let i = 0; i < 300; i++) wal.record(900 + i, 0x11);

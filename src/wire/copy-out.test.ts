@@ -26,8 +26,8 @@ function feed(stream: Buffer, lengths: number[]): { payloads: string[]; rest: st
   return { payloads, rest: '' };
 }
 
-it('delivers every payload wherever the stream is split, and stops at the first message that is not CopyData', () => {
-  fc.assert(
+it('delivers every payload wherever the stream is split, and stops at the first message that is not CopyData', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.uint8Array({ minLength: 1, maxLength: 40 }), { maxLength: 10 }),
       fc.array(fc.integer({ min: 1, max: 23 }), { minLength: 1, maxLength: 5 }),

@@ -1,10 +1,8 @@
 /** Ends this process's connections to lost machines (system/tcp.ts). */
 import type { Socket } from 'node:net';
 import { errnoOf } from '../system/errors.ts';
-import { isPeerLost, KEEPALIVE, setProbes, SILENCE_MS } from '../system/tcp.ts';
+import { isPeerLost, KEEPALIVE } from '../system/tcp.ts';
 
-/** libuv sends ten probes at intervals of a second. */
-const LIBUV_PROBES_MS = 10_000;
 /** A connection that times out reports the last error of the network, if there was one. */
 const TIMEOUTS = new Set<unknown>(['ETIMEDOUT', 'EHOSTUNREACH', 'ENETUNREACH', 'EHOSTDOWN']);
 
@@ -12,8 +10,7 @@ const descriptorOf = (socket: Socket): number =>
   (Reflect.get(socket, '_handle') as { fd?: number } | null)?.fd ?? -1;
 
 export function keepAlive(socket: Socket): void {
-  socket.setKeepAlive(true, 1000 * KEEPALIVE.idle);
-  if (!setProbes(descriptorOf(socket))) socket.setKeepAlive(true, SILENCE_MS - LIBUV_PROBES_MS);
+  socket.setKeepAlive(true, 1000 * KEEPALIVE.idle, 1000 * KEEPALIVE.interval, KEEPALIVE.count);
 }
 
 export function destroyIfLost(socket: Socket): void {

@@ -22,9 +22,9 @@ import {
 const body = (bytes: Buffer): Buffer => bytes.subarray(5);
 
 describe('the splitter', () => {
-  it('returns the messages however the stream is divided, also from a reused buffer', () => {
+  it('returns the messages however the stream is divided, also from a reused buffer', async () => {
     const memory = Buffer.alloc(40);
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(fc.uint8Array({ maxLength: 50 }), { minLength: 1, maxLength: 20 }),
         fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 }),

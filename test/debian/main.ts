@@ -11,6 +11,7 @@ import { until } from '../../src/system/wait.ts';
 import { piecesOf } from '../manual/page.ts';
 import { ROOT } from '../support/built.ts';
 import { cleanUpAll, cleanUpWith } from '../support/cleanup.ts';
+import { nodeLicenseOptions } from '../support/node-license.ts';
 import { mustRun, runProgram, startProgram } from '../support/program.ts';
 
 const SCRIPT = join(ROOT, 'test/debian/machines.sh');
@@ -73,6 +74,7 @@ async function assertInUnits() {
 
 async function makePackages() {
   const args = ['--only', 'deb', '--quick', '--out', join(LAB, 'shared')];
+  args.push(...nodeLicenseOptions(LAB));
   for (const revision of ['1', '2'])
     await mustRun('npm', ['run', 'package', '--', ...args, '--revision', revision], { cwd: ROOT });
   await everywhere('cp /mnt/pgorbit_*-1_*.deb . && mkdir -p /mnt/backups');

@@ -71,7 +71,7 @@ export const releaseSteps = (): Step[] => [
   },
   {
     name: 'debian',
-    command: ['node', 'scripts/run.mjs', 'test/debian/main.ts'],
+    command: ['node', 'test/debian/main.ts'],
     whyNot: async () => missingProgram('mmdebstrap', 'systemd-nspawn') ?? whyNoLab(),
   },
   {

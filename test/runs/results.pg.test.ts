@@ -44,7 +44,7 @@ test('a file has failed also after an unhandled error, or if its process has die
 });
 
 test('a shard does not record the durations by which the others are chosen', () => {
-  const args = ['scripts/run.mjs', 'test/runs/long.ts', '--shard', '1/2', '--record', '--list'];
+  const args = ['test/runs/long.ts', '--shard', '1/2', '--record', '--list'];
   expect(spawnSync(process.execPath, args, { cwd: ROOT, encoding: 'utf8' })).toMatchObject({
     status: 1,
     stderr: expect.stringContaining('run all shards first'),

@@ -12,6 +12,7 @@ import { DESK, openView, PHONE, setLook, TestBrowser, viewsOf } from '../support
 import { ROOT } from '../support/built.ts';
 import { cleanUpAll } from '../support/cleanup.ts';
 import { TestCluster } from '../support/cluster.ts';
+import { mustRun } from '../support/program.ts';
 import { makeTestVolume, whyNoImages } from '../support/volume.ts';
 import { startLoad } from './load.ts';
 import { HEALTHY, says, shopManifest, STATES } from './states.ts';
@@ -21,6 +22,8 @@ const { values } = parseArgs({
 });
 const seconds = Number(values.seconds);
 if (!(seconds >= 0)) throw new Error('--seconds must be a number');
+if ((await mustRun('fc-list', [':lang=zh-cn'])).stdout === '')
+  throw new Error('this machine has no Chinese font: install one, such as fonts-noto-cjk');
 
 const LOOKS = [
   { name: 'en-light', language: 'en', theme: 'light', size: DESK },

@@ -11,8 +11,7 @@ interface Answer {
 }
 
 export async function mustPass(rounds: number, ...options: string[]): Promise<Answer['rounds']> {
-  const program = [join(ROOT, 'scripts', 'run.mjs'), join(ROOT, 'chaos', 'main.ts')];
-  const args = [...program, '--rounds', String(rounds), '--json', ...options];
+  const args = [join(ROOT, 'chaos', 'main.ts'), '--rounds', String(rounds), '--json', ...options];
   const { stdout, stderr } = await runProgram(process.execPath, args, { cwd: ROOT });
   if (stdout === '') throw new Error(stderr);
   const answer = JSON.parse(stdout) as Answer;

@@ -57,12 +57,7 @@ describe.skipIf(why !== null)(
     const runWithModule = (code: string) =>
       runProgram(
         process.execPath,
-        [
-          '--import',
-          'tsx',
-          '-e',
-          `import('./test/support/stale.ts').then(async (stale) => { ${code} })`,
-        ],
+        ['-e', `import('./test/support/stale.ts').then(async (stale) => { ${code} })`],
         { cwd: ROOT, env: { ...process.env, TMPDIR: parent } },
       );
 

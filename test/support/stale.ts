@@ -49,7 +49,7 @@ export async function sweepStale(parent: string = tmpdir()): Promise<void> {
  * After Ctrl-C, Vitest exits at once, and its workers do so in the middle of their own cleanup.
  */
 export function sweepIfInterrupted(): () => Promise<void> {
-  const sweeper = [process.execPath, 'scripts/run.mjs', 'test/support/sweeper.ts'];
+  const sweeper = [process.execPath, 'test/support/sweeper.ts'];
   const shell = spawn('sh', ['-c', 'read -r line || exec "$@"', 'sh', ...sweeper], {
     cwd: ROOT,
     detached: true,

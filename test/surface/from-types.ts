@@ -1,8 +1,8 @@
 /** The names that only the compiler can list completely: JSON fields, event kinds and API routes. */
 import { basename, dirname, join, resolve } from 'node:path';
-import type { CallExpression, Node, SourceFile } from 'typescript/unstable/ast';
-import * as is from 'typescript/unstable/ast/is';
-import { API, type Checker, type Type, TypeFlags } from 'typescript/unstable/sync';
+import type { CallExpression, Node, SourceFile } from 'typescript/ast';
+import * as is from 'typescript/ast/is';
+import { API, type Checker, type Type, TypeFlags } from 'typescript/sync';
 import { PROBLEM_CODES } from '../../src/system/event-kinds.ts';
 import type { Name } from './surface.ts';
 
@@ -44,7 +44,9 @@ function withSources<T>(root: string, work: (files: SourceFile[], checker: Check
   const api = new API({ cwd: root });
   try {
     const config = join(root, 'tsconfig.json');
-    const { program, checker } = api.updateSnapshot({ openProject: config }).getProject(config)!;
+    const { program, checker } = api
+      .createSnapshot({ openProjects: [config] })
+      .getConfiguredProject(config)!;
     const files = program
       .getSourceFileNames()
       .filter(

@@ -60,8 +60,8 @@ async function expectNote(note: string): Promise<void> {
 
 step('`backup keygen` makes the key with which a new cluster backs itself up', async () => {
   cluster = await tour.open({ PGORBIT_CLUSTER: 'test' });
-  // A distribution's Node gives up root in another way.
-  if (isRoot()) cluster.node = process.env['PGORBIT_NODE_20'] || cluster.node;
+  // A distribution's Node has other builds of libuv, OpenSSL and zstd than that of nodejs.org.
+  if (isRoot()) cluster.node = process.env['PGORBIT_SHARED_NODE'] || cluster.node;
   await cluster.must('backup', 'keygen', join(cluster.folder, 'key'));
   await up(RARELY);
   writer = await tour.startWriter(() => targetsIn(cluster));

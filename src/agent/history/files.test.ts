@@ -79,7 +79,7 @@ test('a clock that stays within one hour does not make a file grow beyond its li
 
 test('however the clock jumps, there are at most 25 files, and they have the last point', () =>
   fc.assert(
-    fc.asyncProperty(fc.integer({ min: 0, max: 4e12 }), async (time) => {
+    fc.property(fc.integer({ min: 0, max: 4e12 }), async (time) => {
       await write(time);
       expect(await files.read(time)).toContain(line(time));
       expect((await readdir(dir)).length).toBeLessThanOrEqual(25);

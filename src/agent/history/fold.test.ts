@@ -55,9 +55,9 @@ test('an agent that leads again does not show a change that it has not seen', ()
   expect(folder.add(100_000, [])?.groups['main']?.['']?.[0]).toBe(100);
 });
 
-test('however the clock jumps, the lowest and the highest second are in a point', () => {
+test('however the clock jumps, the lowest and the highest second are in a point', async () => {
   const seconds = fc.array(fc.tuple(fc.nat(60_000), fc.nat(100_000)), { minLength: 1 });
-  fc.assert(
+  await fc.assert(
     fc.property(seconds, (all) => {
       const folder = new Folder();
       const points = [

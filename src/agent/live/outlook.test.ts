@@ -113,7 +113,7 @@ it.each<[string, Kind, (cluster: Cluster) => unknown, string]>([
   expect(cluster.told).toBe(expected);
 });
 
-it("if the primary's host may fail, the rules elect a successor that has enough voters", () => {
+it("if the primary's host may fail, the rules elect a successor that has enough voters", async () => {
   const condition = fc.constantFrom(
     'well',
     'well',
@@ -127,7 +127,7 @@ it("if the primary's host may fail, the rules elect a successor that has enough 
     'never',
   );
   let promised = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(condition, { minLength: 1, maxLength: 4 }), (conditions) => {
       const cluster = new Cluster('quorum', conditions.length + 1);
       const running: string[] = [];

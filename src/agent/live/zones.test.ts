@@ -139,13 +139,13 @@ it('promises no more for a gtm than for its datanodes', () => {
   expect(gtm!.zones).toEqual(outlookOf(inZones('async', 'abc')));
 });
 
-it("promises only what the decider's election keeps, and has advice otherwise", () => {
+it("promises only what the decider's election keeps, and has advice otherwise", async () => {
   const member = fc.record({
     zone: fc.constantFrom('a', 'b', 'c', 'd'),
     kind: fc.constantFrom('replica', 'replica', 'logger', 'never'),
   });
   let promised = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(member, { minLength: 1, maxLength: 4 }), (others) => {
       const cluster = inZones('quorum', `a${others.map(({ zone }) => zone).join('')}`);
       const named = others.map((one, index) => ({ ...one, name: `n${index + 2}` }));

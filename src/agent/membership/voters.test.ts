@@ -160,9 +160,9 @@ describe('with zones', () => {
       expect(next(first(5, zones), zones), zones).toBeNull();
   });
 
-  it('comes to rest with five voters, of which no zone has three if that can be avoided', () => {
+  it('comes to rest with five voters, of which no zone has three if that can be avoided', async () => {
     const layouts = fc.array(fc.constantFrom('a', 'b', 'c', 'd'), { minLength: 5, maxLength: 9 });
-    fc.assert(
+    await fc.assert(
       fc.property(layouts, fc.integer({ min: 1, max: 5 }), (letters, founders) => {
         const zones = letters.join('');
         const voters = new Set(first(founders, zones).voters);

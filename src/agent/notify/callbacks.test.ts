@@ -96,7 +96,7 @@ it('does not let a program that hangs hold up the next one', async () => {
   const { see } = watch({ usual: 600_000, overtaken: 1_000 });
   scene.record!.primary = 'n2';
   see({ inRecovery: false });
-  await expect.poll(lines, WAIT).toContain('on_role_change primary shop n2');
+  await expect.poll(() => lines(), WAIT).toContain('on_role_change primary shop n2');
 });
 
 it.each<[string, () => Promise<unknown>]>([

@@ -56,7 +56,7 @@ async function relay(to: number): Promise<Relay> {
       pairs.delete(pair);
     };
     for (const socket of pair) socket.on('error', end).on('close', end);
-    near.on('data', (chunk) => {
+    near.on('data', (chunk: Buffer) => {
       if (made.mute.forth) return;
       far.write(chunk.subarray(0, made.cutAfter));
       made.cutAfter -= chunk.length;

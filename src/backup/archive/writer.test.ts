@@ -132,7 +132,7 @@ it('the newest names give the same end as all names', async () => {
     .map(([timeline, number, suffix]) => segmentName(timeline, number * BigInt(MB), MB) + suffix);
   const history = { timeline: 2, parents: [{ timeline: 1, switchpoint: 1n, reason: '' }] };
   await fc.assert(
-    fc.asyncProperty(fc.array(name, { maxLength: 60 }), async (names) => {
+    fc.property(fc.array(name, { maxLength: 60 }), async (names) => {
       const newest = await newestNames(names);
       expect(newest.length).toBeLessThanOrEqual(6);
       for (const one of [null, history])

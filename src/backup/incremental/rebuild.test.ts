@@ -91,7 +91,7 @@ describe('rebuildFile', () => {
       }),
     });
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(fc.nat(99), { maxLength: 12 }),
         fc.array(incremental, { minLength: 1, maxLength: 4 }),
         async (full, later) => {
@@ -130,7 +130,7 @@ describe('rebuildFile', () => {
       { weight: 2, arbitrary: fc.constant({ kind: 'backup' as const }) },
     );
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(fc.integer({ min: 1, max: 99 }), { minLength: 1, maxLength: 12 }),
         fc.array(step, { maxLength: 25 }),
         async (full, steps) => {

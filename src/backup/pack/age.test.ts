@@ -31,7 +31,7 @@ describe('Age', () => {
     }
   });
 
-  it('notices changes of a value with several chunks', () => {
+  it('notices changes of a value with several chunks', async () => {
     const step = 65_536 + 16;
     const sealed = age.encrypt('a', plainOf(3 * 65_536));
     const start = sealed.length - 3 * step;
@@ -40,7 +40,7 @@ describe('Age', () => {
       expect(
         age.decrypt('a', Buffer.concat([sealed.subarray(0, start), ...order.map(chunk)])),
       ).toBeNull();
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(sealed.length - 1), fc.integer({ min: 1, max: 255 }), (at, bits) => {
         const changed = Buffer.from(sealed);
         changed[at]! ^= bits;

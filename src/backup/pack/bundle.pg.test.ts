@@ -150,7 +150,7 @@ describe('an encrypted repository', () => {
         writeFileSync(file, readFileSync(others[at % others.length]!));
       },
     };
-    const numbers = fc.sample(fc.nat(), { numRuns: files.length * 3, seed: SEED });
+    const numbers = await fc.sample(fc.nat(), { numRuns: files.length * 3, seed: SEED });
     for (const file of files)
       for (const fault of Object.keys(FAULTS)) {
         const sound = readFileSync(file);
@@ -229,7 +229,7 @@ describe('an interrupted backup', () => {
     const options = await takeOptions(server, cleanup, { bundling });
     const { where } = options.store;
     const program = fileURLToPath(new URL('../testing/take-once.ts', import.meta.url));
-    const child = spawn(process.execPath, ['--import', 'tsx', program], { stdio: 'pipe' });
+    const child = spawn(process.execPath, [program], { stdio: 'pipe' });
     cleanup.push(() => child.kill('SIGKILL'));
     const source = sourceOf(server);
     child.stdin.end(JSON.stringify({ repository: where, source, rate: 4 << 20, bundling }));

@@ -113,7 +113,7 @@ export class Pool {
       if ('error' in answer) call?.reject(PgorbitError.fromReport(answer.error));
       else call?.resolve(answer.packed);
     });
-    worker.on('error', (error) => this.#fail(error));
+    worker.on('error', (error: Error) => this.#fail(error));
     worker.on('exit', () => this.#fail(new Error('a thread has ended')));
     this.#threads.push(thread);
     return thread;

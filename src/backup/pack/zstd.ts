@@ -1,4 +1,7 @@
-/** Compresses with the system's libzstd, because Node 20 has no zstd. All calls block. */
+/**
+ * Compresses with the system's libzstd, because Node's zstd can't write into the caller's buffer.
+ * All calls block.
+ */
 import { PgorbitError } from '../../system/errors.ts';
 import { loadKoffi } from '../../system/koffi.ts';
 

@@ -1,6 +1,5 @@
 /** Prints what a dry run has read and derived, and what the servers would have to do. */
 import type { Preview } from '../../control/change/preview.ts';
-import { groupBy } from '../../system/group-by.ts';
 import { renderTable } from './table.ts';
 
 /** @param restarts false with `--no-restart` */
@@ -8,7 +7,7 @@ export function renderPreview({ values, derived, members }: Preview, restarts: b
   const hasGroups = new Set([...derived, ...members].map(({ group }) => group)).size > 1;
   const names = (all: { group: string; member: string }[]): string =>
     all.map(({ group, member }) => (hasGroups ? `${group}/${member}` : member)).join(', ');
-  const alike = groupBy(derived, (one) => JSON.stringify([one.name, one.value, one.reason]));
+  const alike = Map.groupBy(derived, (one) => JSON.stringify([one.name, one.value, one.reason]));
   const titles = {
     reload: 'Would reload',
     restart: restarts ? 'Would restart' : 'Would wait for `pgorbit restart`',

@@ -437,7 +437,7 @@ describe('renderEvent and renderFindings', () => {
   });
 
   it('ends with a verdict', () => {
-    const ok = { what: 'Node', state: 'ok' as const, found: '20.19' };
+    const ok = { what: 'Node', state: 'ok' as const, found: '26.4' };
     expect(renderFindings([ok], PLAIN)).toContain('Everything pgorbit needs is here.');
     const text = renderFindings(
       [ok, { what: 'disk', state: 'fail', found: 'full', mend: 'rm' }],

@@ -1,6 +1,7 @@
 /**
  * Loads the bundled command line with V8's code cache. Parsing and compiling would otherwise take
- * longer than most commands need for their work. Node 20 has no such cache for modules.
+ * longer than most commands need for their work. Node's own cache would be filled by each
+ * user's first command, and is kept in a shared temporary folder; this one is made by the build.
  */
 import { Script } from 'node:vm';
 import type * as Main from '../main.ts';

@@ -1,6 +1,8 @@
 /** The worker thread of signer.ts. An error terminates it, and arrives there as an event. */
 import { createPrivateKey, createPublicKey, subtle } from 'node:crypto';
 import { parentPort } from 'node:worker_threads';
+// @peculiar/x509 needs this, and must be loaded after it.
+import 'reflect-metadata';
 import * as x509 from '@peculiar/x509';
 import type { Draft } from './signer.ts';
 

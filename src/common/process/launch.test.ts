@@ -1,5 +1,4 @@
 import { readFile, readlink } from 'node:fs/promises';
-import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { beforeAll, expect, it, onTestFinished } from 'vitest';
 import { identify } from '../../system/proc.ts';
@@ -10,11 +9,7 @@ import { RpcClient } from '../rpc/client.ts';
 import { type TestCluster, testCluster } from '../../agent/testing/identities.ts';
 import { temporaryFolder } from '../../system/testing/fixtures.ts';
 
-const entry = [
-  '--import',
-  createRequire(import.meta.url).resolve('tsx'),
-  join(import.meta.dirname, '../../agent/testing/fake-agent.ts'),
-];
+const entry = [join(import.meta.dirname, '../../agent/testing/fake-agent.ts')];
 
 let cluster: TestCluster;
 beforeAll(async () => {

@@ -3,7 +3,7 @@
  */
 import { hash } from 'node:crypto';
 import { text as readAll } from 'node:stream/consumers';
-import { Agent, request as httpsRequest, type RequestOptions } from 'node:https';
+import { Agent, type AgentOptions, request as httpsRequest, type RequestOptions } from 'node:https';
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { createSecureContext, type PeerCertificate, type SecureContext } from 'node:tls';
@@ -118,7 +118,7 @@ export class RpcClient {
     return new Agent({ keepAlive: true, timeout: IDLE_MS, ...this.#peerChecks() });
   }
 
-  #peerChecks(): Pick<RequestOptions, 'servername' | 'checkServerIdentity'> {
+  #peerChecks(): Pick<AgentOptions, 'servername' | 'checkServerIdentity'> {
     const { target } = this;
     return {
       servername: target.host,

@@ -4,7 +4,6 @@
  * descriptors. Callers with a certificate do not count towards that limit.
  */
 import type { Socket } from 'node:net';
-import { groupBy } from '../../system/group-by.ts';
 
 export interface ConnectionLimits {
   /**
@@ -84,8 +83,8 @@ export class Connections {
   }
 
   #oldestOfBusiest(): Socket | undefined {
-    const byAddress = groupBy(this.#strangers.values(), ({ address }) => address);
-    return [...byAddress.values()].sort((a, b) => b.length - a.length)[0]?.[0].socket;
+    const byAddress = Map.groupBy(this.#strangers.values(), ({ address }) => address);
+    return [...byAddress.values()].sort((a, b) => b.length - a.length)[0]?.[0]?.socket;
   }
 }
 

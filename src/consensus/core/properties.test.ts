@@ -32,11 +32,11 @@ const REMOVED_LEADER: [NetworkOptions, number[]] = [
 ];
 
 describe('Raft under random schedules', () => {
-  it('keeps election safety, log matching, leader completeness, state machine safety and linearizable reads', () => {
+  it('keeps election safety, log matching, leader completeness, state machine safety and linearizable reads', async () => {
     let highest = 0;
     let reads = 0;
     let terms = 0;
-    assert(
+    await assert(
       property(shape, schedule, (options, choices) => {
         const network = play(options, choices);
         highest = Math.max(highest, network.invariants.highest);
@@ -51,9 +51,9 @@ describe('Raft under random schedules', () => {
     expect(terms).toBeGreaterThan(5);
   });
 
-  it('has at most one mandate at a time, and none while a newer leader exists', () => {
+  it('has at most one mandate at a time, and none while a newer leader exists', async () => {
     let terms = 0;
-    assert(
+    await assert(
       property(shape, schedule, (options, choices) => {
         terms += play({ ...options, lockstep: true }, choices).invariants.terms;
       }),
@@ -62,8 +62,8 @@ describe('Raft under random schedules', () => {
     expect(terms).toBeGreaterThan(150);
   });
 
-  it('recovers with equal states once all failures end', () => {
-    assert(
+  it('recovers with equal states once all failures end', async () => {
+    await assert(
       property(shape, schedule, (options, choices) => {
         const network = play(options, choices);
         network.recover();

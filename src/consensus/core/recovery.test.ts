@@ -1,5 +1,5 @@
 /** Raft's safety properties under random schedules in which disks are wiped or go back in time. */
-import { array, assert, boolean, check, constantFrom, nat, property, record } from 'fast-check';
+import { array, assert, boolean, constantFrom, nat, property, record } from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Network, type NetworkOptions } from './testing/network.ts';
 
@@ -20,10 +20,10 @@ function play(options: NetworkOptions, choices: number[]): Network {
 }
 
 describe('Raft with one disk at a time that is wiped or goes back', () => {
-  it('stays safe, and ends with equal states', () => {
+  it('stays safe, and ends with equal states', async () => {
     let replaced = 0;
     let highest = 0;
-    assert(
+    await assert(
       property(shape, schedule, (options, choices) => {
         const network = play(options, choices);
         replaced += network.replaced;
@@ -44,14 +44,14 @@ describe('Raft with one disk at a time that is wiped or goes back', () => {
     expect(highest).toBeGreaterThan(20);
   });
 
-  it('is found unsafe if nodes believe their disks', () => {
-    const result = check(
+  it('is found unsafe if nodes believe their disks', async () => {
+    const checked = assert(
       property(shape, schedule, (options, choices) => {
         play({ ...options, spares: 0, disabledRules: ['recovery'] }, choices);
       }),
       { numRuns: 3000, seed: 1, endOnFailure: true },
     );
-    expect(String(result.errorInstance)).toMatch(
+    expect(await checked.catch((error: Error) => String(error.cause))).toMatch(
       /election safety|both lead|leader completeness|state machine safety|committed/,
     );
   });

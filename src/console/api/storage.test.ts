@@ -71,11 +71,11 @@ test('names the backup and the WAL of a moment', () => {
   expect(plan(10_500)).toMatchObject({ to: 'backup', backup: { label: 'a' } });
 });
 
-test('says why a moment is refused, and offers the nearest ones that are not', () => {
+test('says why a moment is refused, and offers the nearest ones that are not', async () => {
   expect(plan(40_000)).toEqual({ to: 'nothing', reason: 'gap', before: 30_000, after: 50_500 });
   expect(plan(0)).toEqual({ to: 'nothing', reason: 'early', before: null, after: 10_500 });
   expect(plan(Infinity)).toEqual({ to: 'nothing', reason: 'late', before: 80_000, after: null });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: 100_000 }), (at) => {
       const found = plan(at);
       const offered = found.to === 'nothing' ? [found.before, found.after] : [at];
@@ -125,10 +125,10 @@ test('estimates the time only from a test restore that has passed', () => {
     expect(estimateMs(way, useless)).toBeNull();
 });
 
-test('writes a moment so that the page and `restore --at` read the same one', () => {
+test('writes a moment so that the page and `restore --at` read the same one', async () => {
   expect(writeMoment(Date.UTC(2026, 11, 15, 1, 41, 7), 480)).toBe('2026-12-15 09:41:07+08');
   const zones = fc.integer({ min: -48, max: 56 }).map((quarters) => 15 * quarters);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 1e12, max: 4e12 }), zones, (at, east) => {
       const text = writeMoment(at, east);
       expect(readMoment(text)).toBe(at);

@@ -52,7 +52,8 @@ export async function diagnose(control: Control): Promise<Finding[]> {
   let known: ReturnType<typeof specsHere> | undefined;
   const specs = (): ReturnType<typeof specsHere> => (known ??= specsHere(control));
   const checks: [string, () => Promise<Result>][] = [
-    ['Node', node],
+    // bin/pgorbit refuses a Node that is too old.
+    ['Node', async () => ({ state: 'ok', found: process.versions.node })],
     ['home', () => folder(home)],
     ['PostgreSQL', () => engines(home)],
     ['full build', () => fullBuild(home)],
@@ -87,17 +88,6 @@ export async function diagnose(control: Control): Promise<Finding[]> {
     }
   }
   return findings;
-}
-
-async function node(): Promise<Result> {
-  const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
-  if (major > 20 || (major === 20 && minor >= 19))
-    return { state: 'ok', found: process.versions.node };
-  return {
-    state: 'fail',
-    found: `${process.versions.node}, which is too old`,
-    mend: 'install Node 20.19 or later',
-  };
 }
 
 async function folder(home: string): Promise<Result> {

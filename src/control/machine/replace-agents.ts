@@ -11,6 +11,7 @@ import type { StatusDocument } from '../../model/api.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { agentDir } from '../../system/home.ts';
 import { sleep } from '../../system/lifecycle.ts';
+import { isSupportedNode, REQUIRED_NODE } from '../../system/node-version.ts';
 import { belongsTo, commandOf } from '../../system/proc.ts';
 import { AGENT_PROGRAM, installedBuild, run } from '../../system/programs.ts';
 import { withLock } from '../change/lock.ts';
@@ -104,25 +105,39 @@ async function refuseUnfit(one: Outdated): Promise<void> {
     throw new PgorbitError('permission', `the agent of ${host} belongs to another user`, {
       hint: 'run pgorbit as the user who runs the agent',
     });
-  if (starter === 'unit' && !(await unitStartsInstalled(one)))
+  if (starter !== 'unit') return;
+  // The unit may have been changed since the agent started.
+  const command = await unitCommand(one);
+  const hint = 'run `pgorbit agent install-service --now`, then try again';
+  const program = await realpath(programOf(agent)!).catch(() => null);
+  if (program !== AGENT_PROGRAM && !command.includes(` ${AGENT_PROGRAM} `))
     throw new PgorbitError(
       'unsafe',
       `the systemd unit of ${host} would start ${programOf(agent)} again, not ${AGENT_PROGRAM}`,
-      { hint: 'run `pgorbit agent install-service --now`, then try again' },
+      { hint },
+    );
+  const node = commandOf(agent.pid)[0] ?? process.execPath;
+  if (!command.includes(` ${process.execPath} `) && !isSupportedNode(await versionOf(node)))
+    throw new PgorbitError(
+      'unsafe',
+      `the systemd unit of ${host} would start ${node}, which is not ${REQUIRED_NODE}`,
+      { hint },
     );
 }
 
-/** Whether the agent's unit runs this installation at its next start. */
-async function unitStartsInstalled(one: Outdated): Promise<boolean> {
-  const program = await realpath(programOf(one.agent)!).catch(() => null);
-  if (program === AGENT_PROGRAM) return true;
-  // The unit may have been changed since the agent started.
-  for (const manager of ['--system', '--user']) {
-    const show = [manager, 'show', '--property=ExecStart', unitName(one)];
-    const { stdout } = await run('systemctl', show).catch(() => ({ stdout: '' }));
-    if (stdout.includes(` ${AGENT_PROGRAM} `)) return true;
-  }
-  return false;
+const outputOf = (program: string, args: string[]): Promise<string> =>
+  run(program, args).then(
+    ({ stdout }) => stdout,
+    () => '',
+  );
+
+const versionOf = (node: string): Promise<string> => outputOf(node, ['--version']);
+
+/** What the agent's unit runs at its next start. Empty if systemd can't be asked. */
+async function unitCommand(one: Outdated): Promise<string> {
+  const show = (manager: string): Promise<string> =>
+    outputOf('systemctl', [manager, 'show', '--property=ExecStart', unitName(one)]);
+  return (await Promise.all(['--system', '--user'].map(show))).join('');
 }
 
 async function replaceInTurn(

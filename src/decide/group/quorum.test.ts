@@ -12,7 +12,7 @@ describe('a quorum', () => {
     expect(synchronousNames([], 'n1', 1)).toBe('');
   });
 
-  it('of promises includes a holder of every acknowledged commit, and prevents further commits', () => {
+  it('of promises includes a holder of every acknowledged commit, and prevents further commits', async () => {
     const cases = fc.integer({ min: 1, max: 7 }).chain((count) =>
       fc.record({
         voters: fc.constant(names(count)),
@@ -21,7 +21,7 @@ describe('a quorum', () => {
         acknowledged: fc.shuffledSubarray(names(count), { minLength: count }),
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(cases, ({ voters, primary, promised, acknowledged }) => {
         fc.pre(mayElect(voters, [primary], promised));
         const needed = acknowledgementsOf(voters.length);

@@ -169,10 +169,10 @@ test('forced promotions never lead to two primary sites in one epoch', () => {
 
 test.each([[0], [2]])(
   'random walks with %i forced promotions end with one primary site and an identical standby site',
-  (forcedPromotions) => {
+  async (forcedPromotions) => {
     const choice = fc.record({ which: fc.nat(), rare: fc.nat(9).map((n) => n === 0) });
     let changes = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(choice, { minLength: 50, maxLength: 250, size: 'max' }), (choices) => {
         let world = founded({
           writes: 6,

@@ -64,13 +64,13 @@ it('writes a manifest and reads it back', () => {
   expect(one).toEqual(manifest([ONE.replace('9F1c', '9f1c')]));
 });
 
-it('finds each file by its path, whatever bytes that has, and no other file', () => {
+it('finds each file by its path, whatever bytes that has, and no other file', async () => {
   const name = fc.oneof(
     fc.nat(300).map((number) => `base/5/${number}`),
     fc.uint8Array({ minLength: 1 }).map((bytes) => Buffer.from(bytes).toString('latin1')),
     fc.constantFrom('\n],\n"WAL-Ranges"', '"Files": [\n'),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uniqueArray(name, { size: 'medium' }), name, (paths, other) => {
       const checksum = { algorithm: 'CRC32C' as const, hex: '9f1c2c33' };
       const listed = paths.map((path, size) => ({ path, size, checksum }));

@@ -58,7 +58,7 @@ it.each<[Files, Files, string]>([
 
 it("receives and indexes a million files with a quarter of an agent's heap", async () => {
   const program = fileURLToPath(new URL('../testing/receive-many.ts', import.meta.url));
-  const flags = ['--max-semi-space-size=1', '--max-old-space-size=32', '--import', 'tsx'];
+  const flags = ['--max-semi-space-size=1', '--max-old-space-size=32'];
   const { stdout } = await promisify(execFile)(process.execPath, [
     ...flags,
     program,

@@ -38,12 +38,12 @@ function read(bytes: Buffer, lengths = [bytes.length || 1]): [string, string, st
 }
 
 describe('TarReader', () => {
-  it('gives the same result however the stream is split into chunks', () => {
+  it('gives the same result however the stream is split into chunks', async () => {
     const file = fc.record({
       name: fc.stringMatching(/^[a-z]{1,20}(\/[0-9]{1,20}){0,3}$/),
       content: fc.uint8Array({ maxLength: 1500 }).map((bytes) => Buffer.from(bytes)),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(file, { maxLength: 5 }),
         fc.array(fc.integer({ min: 1, max: 1300 }), { minLength: 1, maxLength: 5 }),

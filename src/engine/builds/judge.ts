@@ -9,7 +9,6 @@ import type {
 } from '../../model/build.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { firstOf } from '../../system/first-of.ts';
-import { groupBy } from '../../system/group-by.ts';
 import { INSTALLABLE } from './packages.ts';
 import { quoteIdent } from '../quote.ts';
 
@@ -85,9 +84,8 @@ export function judgeProcessor(
 }
 
 /** The items with equal keys, in the order of their first appearance. */
-const grouped = <T>(items: readonly T[], key: (item: T) => string): [T, ...T[]][] => [
-  ...groupBy(items, key).values(),
-];
+const grouped = <T>(items: readonly T[], key: (item: T) => string): [T, ...T[]][] =>
+  [...Map.groupBy(items, key).values()] as [T, ...T[]][];
 
 const some = (names: readonly string[], count = names.length): string => firstOf(names, 3, count);
 

@@ -56,10 +56,10 @@ it('waits for an absent asynchronous replica, unless the storage is shared', () 
   expect(awaited(3, streaming, { commit: 'async', storage: 'shared' })).toEqual(['n2']);
 });
 
-it('names at least half of the voters, and no absent one if enough stream', () => {
+it('names at least half of the voters, and no absent one if enough stream', async () => {
   const others = ['n2', 'n3', 'n4', 'n5', 'n6', 'n7'];
   const some = subarray(others);
-  assert(
+  await assert(
     property(integer({ min: 2, max: 7 }), some, some, some, (count, up, far, loggers) => {
       const present = others.slice(0, count - 1).filter((name) => up.includes(name));
       const flushes = present.map((name) => [`${name}@7`, far.includes(name) ? FAR : NEAR]);

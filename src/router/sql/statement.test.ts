@@ -1,7 +1,7 @@
 import { beforeAll, describe, expect, it } from 'vitest';
 import { traitsAt, loadParser, traitsOf } from './statement.ts';
 
-beforeAll(loadParser);
+beforeAll(() => loadParser());
 
 describe('the traits of a statement', () => {
   it.each([

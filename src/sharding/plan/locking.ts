@@ -163,9 +163,10 @@ export async function planLocking(
       return planWith(await planNamingRows(source, copies, [], planner), copies);
   } catch (error) {
     // The further columns may keep the query from being divided.
-    if (
-      !(error instanceof NotFaithful || (error instanceof ClientError && error.state === '0A000'))
-    )
+    if (!(
+      error instanceof NotFaithful ||
+      (error instanceof ClientError && error.state === '0A000')
+    ))
       throw error;
   }
   return planWith(await planRows(source, node, planner), []);

@@ -4,7 +4,7 @@ import { loadParser } from '../../router/sql/statement.ts';
 import { canonical, deparse } from './deparse.ts';
 import { parseStatement } from './tree.ts';
 
-beforeAll(loadParser);
+beforeAll(() => loadParser());
 
 const list = (item: (i: number) => string): string =>
   Array.from({ length: 4_000 }, (_, i) => item(i)).join(', ');

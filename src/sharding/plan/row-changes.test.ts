@@ -6,9 +6,9 @@ import { fieldsOf } from './row-changes.ts';
 const rowOf = (values: (string | null)[]): string =>
   `(${values.map((one) => (one === null ? '' : /^$|["\\(),\s]/.test(one) ? `"${one.replaceAll(/["\\]/g, '$&$&')}"` : one)).join(',')})`;
 
-it('reads the values of a row from its text', () => {
+it('reads the values of a row from its text', async () => {
   const value = fc.option(fc.string({ unit: fc.constantFrom(...'"\\(), \naä') }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(value, { minLength: 1 }), (values) => {
       expect(fieldsOf(rowOf(values))).toEqual(values);
     }),

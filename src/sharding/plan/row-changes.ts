@@ -1,6 +1,5 @@
 /** Turns the rows that the first copy of a replicated table has changed into statements for the others. */
 import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
-import { groupBy } from '../../system/group-by.ts';
 import { APPLY } from '../catalog/copies.sql.ts';
 import { fullName, isIdentity, type Column, type Relation } from '../catalog/tables.ts';
 
@@ -96,7 +95,7 @@ export function statementsFor(
     const parameters: Value[] = [];
     const parts = operations.flatMap((operation) => {
       const alike = changes.filter((one) => one.operation === operation);
-      const groups = groupBy(alike, ({ table }) => table);
+      const groups = Map.groupBy(alike, ({ table }) => table);
       return [...groups.values()].flatMap(
         (group) => statementFor(target, group, standIns, (one) => `$${parameters.push(one)}`) ?? [],
       );

@@ -3,7 +3,7 @@ import { loadModule, parseSync } from 'libpg-query';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { splitStatements, statementsIn } from './split-statements.ts';
 
-beforeAll(loadModule);
+beforeAll(() => loadModule());
 
 describe('splitStatements', () => {
   it.each<[string, string, string[]]>([
@@ -87,14 +87,14 @@ describe('splitStatements', () => {
     expect(splitStatements(`${statements.join(';\n')}; 1a;`)).toEqual([...statements, '1a;']);
   });
 
-  it("finds the statements that PostgreSQL's parser finds", () => {
+  it("finds the statements that PostgreSQL's parser finds", async () => {
     const treesOf = (text: string): string[] =>
       parseSync(`${text}\n`).stmts!.map(({ stmt }) =>
         JSON.stringify(stmt, (key, value: unknown) =>
           /location|_(?:start|end|len)$/.test(key) ? undefined : value,
         ),
       );
-    fc.assert(
+    await fc.assert(
       fc.property(script, fc.integer({ min: 1, max: 200 }), (text, pieceBytes) => {
         expect(splitStatements(text, pieceBytes).map(treesOf)).toEqual(
           treesOf(text).map((tree) => [tree]),

@@ -8,7 +8,7 @@ const WORDS = `create table t ("to group g" text default 'sent to node dn2' /* t
   b text default $$ distribute by roundrobin $$) -- to node dn1
   with (fillfactor = 50)`;
 
-beforeAll(loadScanner);
+beforeAll(() => loadScanner());
 
 it.each([
   [

@@ -75,8 +75,8 @@ describe('purging', () => {
     expect(decidePurge(input({ rules, flushed: BigInt(20 * MB) }))).toHaveLength(19);
   });
 
-  it('removes only segments that nobody needs, oldest first and without gaps', () => {
-    fc.assert(
+  it('removes only segments that nobody needs, oldest first and without gaps', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.nat(25 * MB)),
         fc.nat(25),

@@ -8,7 +8,7 @@ export const sitting: Sitting = {
       page: 'docs/guide/ceph.md',
       given: `for i in 68 69 70; do ip address add 172.25.9.$i dev lo; done
         mount -t tmpfs -o mode=755 tmpfs /etc/ceph
-        node ${ROOT}/scripts/run.mjs ${ROOT}/test/ceph/main.ts --osds 1 >ceph.log 2>&1 &
+        node ${ROOT}/test/ceph/main.ts --osds 1 >ceph.log 2>&1 &
         eventually "rbd --conf ceph/ceph.conf ls databases"
         export CEPH_CONF=$PWD/ceph/ceph.conf`,
       notes: [

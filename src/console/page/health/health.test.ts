@@ -356,7 +356,7 @@ describe("the cluster's health", () => {
     expect(healthOf(unwatched).head).toBe('h2 does not answer');
   });
 
-  it('is ok only if every group is healthy and every agent answers, and promises no writes that are refused', () => {
+  it('is ok only if every group is healthy and every agent answers, and promises no writes that are refused', async () => {
     const memberState = fc.constantFrom(
       'running',
       'streaming',
@@ -376,7 +376,7 @@ describe("the cluster's health", () => {
         .array(fc.option(memberState, { freq: 2 }), { minLength: 1, maxLength: 3 })
         .map((states) => states.map((state, at) => demoMember(at + 1, state ? { state } : {}))),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(group, { minLength: 1, maxLength: 2 }),
         fc.subarray(['h1', 'h3']),

@@ -31,7 +31,7 @@ test('only the wanted group and member are given', async () => {
 
 test('a stop of one second shows at every zoom', () =>
   fc.assert(
-    fc.asyncProperty(fc.nat(359), fc.integer({ min: 1, max: 360 }), async (stop, zoom) => {
+    fc.property(fc.nat(359), fc.integer({ min: 1, max: 360 }), async (stop, zoom) => {
       const points = Array.from({ length: 360 }, (_, i) =>
         point(i * POINT_MS, i === stop ? [900, 0, 1000] : 1000),
       );

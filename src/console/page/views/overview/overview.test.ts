@@ -20,10 +20,10 @@ describe('the layout', () => {
     ]);
   });
 
-  it('draws each wire as one unbroken line that ends at its target', () => {
+  it('draws each wire as one unbroken line that ends at its target', async () => {
     const cell = fc.record({ row: fc.nat(2), column: fc.nat(3) });
     const kind = fc.constantFrom<Wire['kind']>('write', 'read', 'stream', 'replay');
-    fc.assert(
+    await fc.assert(
       fc.property(fc.record({ kind, from: cell, to: cell, broken: fc.boolean() }), (wire) => {
         const px = ([share, more]: Length, whole: number): number => share * whole + more;
         const pieces = route([wire], 4, true).pieces.map(({ row, shape, x, y, length }) => {
