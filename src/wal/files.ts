@@ -183,9 +183,13 @@ async function openFile(file: string): Promise<FileHandle | null> {
     if (errnoOf(error) === 'ENOENT') return null;
     throw unreadable(file, error);
   }
-  if ((await handle.stat()).isFile()) return handle;
-  await handle.close();
-  throw unreadable(file, 'it is not a regular file');
+  try {
+    if ((await handle.stat()).isFile()) return handle;
+    throw new Error('it is not a regular file');
+  } catch (error) {
+    await handle.close();
+    throw unreadable(file, error);
+  }
 }
 
 /** A WAL file could not be read, so nothing is known about its contents. */

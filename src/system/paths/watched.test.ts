@@ -56,6 +56,28 @@ it('leaves a thread for other folders, and begins nothing until the hung calls h
   expect(await readFile(file, 'utf8')).toBe('again');
 });
 
+it('closes every file, even if the folder hangs again while it closes them', async () => {
+  const folder = watched();
+  const [first, second] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const handles: promises.FileHandle[] = [];
+  for (let i = 0; i < 9; i += 1) {
+    const plain = await promises.open(folder.path);
+    const { close } = plain;
+    plain.close = () => second.promise.then(close);
+    handles.push(await folder.open(async () => plain));
+  }
+  const hung = errorOf(folder.call(() => first.promise));
+  await vi.advanceTimersByTimeAsync(TIMEOUT_MS);
+  expect(await hung).toBe(HUNG);
+  for (const handle of handles) expect(await errorOf(handle.close())).toBe(HUNG);
+  first.resolve();
+  await vi.advanceTimersByTimeAsync(2 * TIMEOUT_MS);
+  expect(await errorOf(stat(folder.path))).toBe(HUNG);
+  vi.useRealTimers();
+  second.resolve();
+  await expect.poll(() => handles.map(({ fd }) => fd)).toEqual(handles.map(() => -1));
+});
+
 it('waits for a long call as long as it makes progress', async () => {
   const folder = watched();
   let [isProgressing, finish] = [true, (): void => {}];

@@ -75,7 +75,7 @@ export class WatchedFolder {
   readonly #running = new Set<(error: Error) => void>();
   readonly #waiting: { begin: () => void; fail: (error: Error) => void }[] = [];
   #isHung = false;
-  /** The files that could not be closed, because the folder hung. */
+  /** The files that could not be closed, because the folder hung. Node ends a process that drops one. */
   readonly #unclosed: (() => Promise<void>)[] = [];
 
   constructor(path: string, timeout: FolderTimeout) {
@@ -125,12 +125,15 @@ export class WatchedFolder {
       limit(name, whileWritable);
     const { close } = handle;
     // NFS flushes a file when it is closed.
-    handle.close = () =>
-      this.call(close, whileWritable).catch((error: unknown) => {
-        if (this.#isHung) this.#unclosed.push(close);
-        throw error;
-      });
+    handle.close = () => this.#close(close, whileWritable);
     return handle;
+  }
+
+  #close(close: () => Promise<void>, progress?: Progress): Promise<void> {
+    return this.call(close, progress).catch((error: unknown) => {
+      if (this.#isHung) this.#unclosed.push(close);
+      throw error;
+    });
   }
 
   /**
@@ -176,7 +179,7 @@ export class WatchedFolder {
   #next(): void {
     if (this.#isHung && this.#running.size === 0) {
       this.#isHung = false;
-      for (const close of this.#unclosed.splice(0)) this.call(close).catch(() => undefined);
+      for (const close of this.#unclosed.splice(0)) this.#close(close).catch(() => undefined);
     }
     this.#waiting.shift()?.begin();
   }
