@@ -88,15 +88,20 @@ hosts: { h1: { address: 127.0.0.1, port: ${port(0)} } }
 groups:
 ${sections.join('\n')}
 `);
+    const target = targetsOf(await cluster.uri())[0]!;
+    const connect = (offset: number): Promise<Client> =>
+      connectTo({ ...target, port: port(offset) }, { connectMs: 30_000 });
+    // The cluster may have chosen an installed build, of another minor release than the tests' own.
+    const gtm = await connect(3);
+    const { rows } = await gtm.query("select setting from pg_config where name = 'BINDIR'");
+    await gtm.end();
     const single = await TestPostgres.create(version, {
+      bin: rows[0].setting,
       settings: { fsync: 'off', timezone: 'UTC' },
     });
     cleanUpWith(() => single.destroy());
     const servers = [await single.connect()];
     await single.requirePasswords();
-    const target = targetsOf(await cluster.uri())[0]!;
-    const connect = (offset: number): Promise<Client> =>
-      connectTo({ ...target, port: port(offset) }, { connectMs: 30_000 });
     for (const i of groups.keys()) servers.push(await connect(3 + i));
     const ports = { direct: single.port, co1: port(1), co2: port(2) };
     const stage = new Stage(ports, servers, await connect(1), engine);
