@@ -36,7 +36,8 @@ RUN groupadd --system --gid 999 postgres \
 COPY --from=build /usr/local/bin/node /usr/local/bin/
 COPY --from=build /opt/pgorbit /opt/pgorbit
 
-ENV PGORBIT_HOME=/var/lib/pgorbit LANG=C.UTF-8
+# By itself, this Node trusts only its built-in certificate authorities.
+ENV PGORBIT_HOME=/var/lib/pgorbit LANG=C.UTF-8 NODE_EXTRA_CA_CERTS=/etc/ssl/certs/ca-certificates.crt
 USER 999:999
 VOLUME /var/lib/pgorbit
 EXPOSE 5433 6432 6433 6434 7400

@@ -29,6 +29,8 @@ const RELEASES = [
   { commit: '546ee18', release: '0.1.0', hasRouter: false, canGoBack: false },
 ];
 
+/** Earlier releases can't compress with a Node that has a libzstd of its own. */
+const SHARED_NODE = process.env['PGORBIT_SHARED_NODE'];
 const noNetwork = await whyNoNetworkVolumes();
 
 const releasesOf = async (cluster: TestCluster) =>
@@ -180,9 +182,10 @@ groups:
 
       if (release !== '0.1.0')
         longTest(
-          `scheduled and encrypted backups, a branch, logins and a ${noNetwork === null ? 'network volume' : `local volume (${noNetwork})`} are taken over, and back`,
+          `scheduled and encrypted backups (${SHARED_NODE ? 'compressed' : 'compression needs PGORBIT_SHARED_NODE'}), a branch, logins and a ${noNetwork === null ? 'network volume' : `local volume (${noNetwork})`} are taken over, and back`,
           async () => {
             const cluster = await machineWith(old);
+            cluster.node = SHARED_NODE ?? cluster.node;
             const { firstPort, volume, folder } = cluster;
             const [repository, key] = [join(folder, 'backups'), join(folder, 'backup.key')];
             const manifest = (full: string): string =>
@@ -196,7 +199,7 @@ groups:
                 ...(noNetwork === null && { storedOn: 'h3', size: '1GB' }),
               }).replace(
                 '    members:',
-                `    backup: { to: ${repository}, full: "${full}", compression: zstd, key_file: ${key} }\n    members:`,
+                `    backup: { to: ${repository}, full: "${full}", compression: ${SHARED_NODE ? 'zstd' : 'none'}, key_file: ${key} }\n    members:`,
               );
             const rarely = manifest('0 0 29 2 *');
             await cluster.must('backup', 'keygen', key);

@@ -1,7 +1,7 @@
 /**
- * Compresses with the system's libzstd, because Node's zstd can't write into the caller's buffer.
- * All calls block.
+ * Calls libzstd directly, because node:zlib can't write into the caller's buffer. All calls block.
  */
+import type { LibraryHandle } from 'koffi';
 import { PgorbitError } from '../../system/errors.ts';
 import { loadKoffi } from '../../system/koffi.ts';
 
@@ -38,8 +38,23 @@ export function requireZstd(): Library {
   }
 }
 
+/**
+ * The libzstd in this process, which is Node's. A second copy must not be loaded beside it: the
+ * dynamic linker would bind its inner calls to the first, whose structures differ.
+ */
+function findLibrary(): LibraryHandle {
+  const own = loadKoffi().load(null);
+  try {
+    own.func('int ZSTD_versionNumber()');
+    return own;
+  } catch {
+    // This build of Node keeps its copy to itself.
+    return loadKoffi().load('libzstd.so.1');
+  }
+}
+
 function load(): Library {
-  const library = loadKoffi().load('libzstd.so.1');
+  const library = findLibrary();
   const compressor: unknown = library.func('void *ZSTD_createCCtx()')();
   const decompressor: unknown = library.func('void *ZSTD_createDCtx()')();
   const set = library.func('size_t ZSTD_CCtx_setParameter(void *, int, int)');

@@ -95,8 +95,8 @@ const NESTS =
 const MOST_NESTS = 2_000;
 
 /**
- * Whether the parser's stack is certainly large enough for the statement. Each overflow leaks
- * memory, and after a few dozen the parser fails permanently.
+ * Whether the parser's stack is certainly large enough for the statement. After an overflow, the
+ * parser has to be loaded anew.
  */
 const isShallow = (text: string): boolean => (text.match(NESTS)?.length ?? 0) <= MOST_NESTS;
 

@@ -123,7 +123,7 @@ function scan(text: string): ScanToken[] | null {
   // Each closer is in a line comment, so it has no effect unless it is the one that is missing.
   const tags = [...new Set(text.match(/\$[\w\u0080-\uffff]*(?=\$)/g))].map((tag) => `${tag}$`);
   const closers = ["'", '"', ...tags, ...(text.match(/\/\*/g) ?? []).map(() => '*/')];
-  // libpg-query fails on control characters, and on escapes that are valid only in other encodings.
+  // libpg-query fails on NUL, and on escapes that are valid only in other encodings.
   const plain = text
     .replaceAll(/[\f\v]/g, ' ')
     .replaceAll(/[^\t\n\r -\uffff]/g, '{')
