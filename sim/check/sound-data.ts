@@ -3,7 +3,8 @@ import type { GroupRecord } from '../../src/model/record.ts';
 import type { World } from '../world/world.ts';
 
 /**
- * Data are sound if their WAL is a prefix of their upstream's, and the upstream still has the rest.
+ * Data are sound if their WAL is a prefix of their upstream's and the primary's, and the upstream
+ * still has the rest.
  * @returns what is wrong with the new record, or null
  */
 export function discardsSoundData(
@@ -26,6 +27,10 @@ export function discardsSoundData(
     // It may have followed an upstream that somebody has promoted by hand.
     if (upstream !== before.primary && !source.standbySignal) continue;
     const end = own.wal.length;
+    // After a failover, both may have WAL from after the fork.
+    const { primary } = before;
+    const history = primary && folderOf(primary, before.members[primary]?.incarnation)?.data;
+    if (history && own.wal[end - 1] !== history.wal[end - 1]) continue;
     if (end >= source.oldest && own.wal[end - 1] === source.wal[end - 1])
       return `${name} is reinitialized, although it can continue from ${upstream} at ${end}`;
   }
