@@ -49,6 +49,13 @@ step('`add coordinator` opens another way to the rows', async () => {
   expect(await runAt(second, 'select count(*)::int from items')).toEqual([[ROWS]]);
 });
 
+step('a restore in place is refused at once, and names the other way', async () => {
+  expect(await cluster.cli('restore', '--in-place', '--yes')).toMatchObject({
+    code: 3,
+    stderr: expect.stringMatching(/go back together.*restore --as NAME/s),
+  });
+});
+
 step('`add database` makes one in which its owner can create tables', async () => {
   await cluster.must('add', 'database', 'shop');
   expect(await runAt(await ownersUri(), 'create table t as select 1 id', 'table t')).toEqual([[1]]);

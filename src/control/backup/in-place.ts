@@ -47,8 +47,10 @@ export function restoreInPlace(
 ): Promise<RestoredInPlace> {
   return withCluster(control, async (cluster) => {
     const before = await cluster.status();
-    const { name } = groupAmong(before.groups, options.group);
     const { spec } = await cluster.document();
+    // A sharded cluster is refused below, so nobody is asked to choose one of its groups.
+    const gtm = Object.values(spec.groups).find(({ sharding }) => sharding !== undefined);
+    const { name } = groupAmong(before.groups, options.group ?? gtm?.name);
     requireRelease(before.agents, 'restore-in-place', 'a restore in place');
     const delta = options.delta === true;
     if (delta) requireRelease(before.agents, 'delta-restore', 'a delta restore');

@@ -10,7 +10,7 @@ const judging = (status: object, group: string | null) => () =>
   refuseUndo({ cluster: 'c', groups: [], ...status } as unknown as StatusDocument, group);
 
 it.each([
-  ['restore BACKUP --as', { groups: [{ sharding: {} }] }],
+  ['restore --as NAME --at TIME', { groups: [{ sharding: {} }] }],
   ['primary site, east', { site: { role: 'standby', peer: { cluster: 'east' } } }],
   ['adopt --finish', during({ kind: 'adoption' })],
 ])('refuses a search and an undo with the hint "%s"', (hint, status) => {

@@ -11,7 +11,7 @@ export const shardedRefusal = (): PgorbitError =>
     'usage',
     'a sharded cluster has no undo: the rows of a table are in several groups',
     {
-      hint: '`pgorbit restore BACKUP --as NAME` makes a copy of the whole cluster from a backup before the mistake; copy the table from there through the coordinators, with pg_dump or COPY',
+      hint: '`pgorbit restore --as NAME --at TIME` makes a copy of the whole cluster from before the mistake (without archives: `pgorbit restore BACKUP --as NAME`); copy the rows from there through the coordinators, with COPY or pg_dump',
     },
   );
 

@@ -104,7 +104,7 @@ async function atTime(
   const { at } = found.mark;
   progress.note(
     barrier === undefined
-      ? `the last consistent moment is ${formatTime(at)}, ${formatMs(target.ms - at)} before the target`
+      ? `the last consistent moment is ${formatTime(at)}, ${formatMs(target.ms - at)} before the target; whatever was committed in between is left out`
       : `the last barrier of this name is at ${formatTime(at)}`,
   );
   if (skipped === null && target.ms - at > UNMARKED_MS)
