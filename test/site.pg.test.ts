@@ -71,6 +71,10 @@ test('each link, picture and anchor of the built pages exists, and nothing is lo
 test.each([
   ['', 'quorum commit', /^\/docs\/.*(three-node|quorum)/],
   ['', 'switchov', /^\/docs\/.*switchover/],
+  ['', 'ceph', /^\/docs\/guide\/ceph/],
+  ['', '--at', /^\/docs\/.*(restore|sharded)/],
+  ['', 'PITR', /^\/docs\/guide\/restore/],
+  ['zh/', 'ceph', /^\/zh\/docs\/guide\/ceph/],
   ['zh/', '多数派提交', /^\/zh\/docs\/.*(three-node|quorum-commit)/],
   // The browser's dictionary does not have this word.
   ['zh/', '备库', /^\/zh\/docs\/guide\/standby/],

@@ -18,11 +18,21 @@ for (const [path, content] of manual.files()) {
 const sidebar = (language: Language): DefaultTheme.SidebarItem[] =>
   manual.navigation(language).map((section) => ({ ...section, collapsed: true }));
 
-/** Chinese has no spaces between words. The browser gets the text of this function, and no more. */
+// The browser gets the text of these two functions, and no more.
+
+/** Chinese has no spaces between words. An option such as `--at` is also a word of its own. */
 const tokenize = (text: string): string[] =>
   [...new Intl.Segmenter('zh', { granularity: 'word' }).segment(text.replaceAll(/[.:]/g, ' '))]
     .filter(({ isWordLike }) => isWordLike)
-    .map(({ segment }) => segment);
+    .map(({ segment }) => segment)
+    .concat(text.match(/--[a-z][\w-]*/g) ?? []);
+
+/** Guides come first, and the pages for developers last. `id` is the address of a section. */
+const boostDocument = (id: string): number => {
+  if (/\/(docs\/(architecture|decisions|testing)|sim\/|CHANGELOG|CONTRIBUTING)/.test(id))
+    return 0.2;
+  return id.includes('/docs/guide/') ? 2 : 1;
+};
 
 /** A table scrolls on a phone. Without this, its sentences would have one word on each line. */
 const STYLE = `@media (max-width: 767px) {
@@ -106,7 +116,10 @@ export default defineConfig({
       provider: 'local',
       options: {
         detailedView: true,
-        miniSearch: { options: { tokenize }, searchOptions: { combineWith: 'AND', fuzzy: 0.1 } },
+        miniSearch: {
+          options: { tokenize },
+          searchOptions: { combineWith: 'AND', fuzzy: 0.1, boostDocument },
+        },
         locales: { zh: { translations: CHINESE_SEARCH } },
       },
     },
