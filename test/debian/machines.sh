@@ -1,6 +1,6 @@
 #!/bin/bash
 # Three Debian 13 machines with systemd as process 1: db1.lab to db3.lab, at 10.84.0.1 to 10.84.0.3.
-# They reach no other network, but have the packages of PostgreSQL 17 in apt's cache. All of them
+# They reach no other network, but have PostgreSQL 17 and libatomic1 in apt's cache. All of them
 # have $LAB/shared at /mnt. This needs root, mmdebstrap and systemd-container.
 #
 #   image                    makes their common files in $IMAGE
@@ -22,7 +22,7 @@ image() {
   mmdebstrap --variant=minbase --dpkgopt=force-unsafe-io --skip=cleanup/apt \
     --aptopt='APT::Install-Recommends false' \
     --include=systemd,systemd-sysv,dbus,libpam-systemd,iproute2,procps,man-db,curl,jq \
-    --customize-hook='chroot "$1" apt-get install -y --download-only postgresql-17' \
+    --customize-hook='chroot "$1" apt-get install -y --download-only postgresql-17 libatomic1' \
     trixie "$IMAGE.new" "$mirror"
   mv "$IMAGE.new" "$IMAGE"
 }
