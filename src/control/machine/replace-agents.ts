@@ -18,7 +18,7 @@ import { withLock } from '../change/lock.ts';
 import { isLeaderless, withNamedCluster } from '../../common/client/cluster.ts';
 import { type Control, Interrupted } from '../../common/control.ts';
 import { listAgents, readCluster } from '../../common/client/admin.ts';
-import { unitName } from '../../common/process/systemd.ts';
+import { findUnit, unitName } from '../../common/process/systemd.ts';
 
 /** How long a new agent may take to replace its processes before the next host is begun. */
 const SETTLE_MS = 60_000;
@@ -58,7 +58,7 @@ export async function replaceAgents(
         `the agent of ${one.host} (process ${one.agent.pid}) runs another build of pgorbit in the foreground: restart \`pgorbit agent\` there`,
       );
   }
-  for (const one of outdated) await refuseUnfit(one);
+  for (const one of outdated) await refuseUnfit(home, one);
   if (dryRun)
     for (const { host, agent } of outdated)
       progress.note(`the agent of ${host} would be replaced: ${agent.release} → ${RELEASE}`);
@@ -99,7 +99,7 @@ function starterOf(agent: AgentProcess): Starter {
   return commandOf(agent.pid).includes('--replace') ? 'unit' : 'pgorbit';
 }
 
-async function refuseUnfit(one: Outdated): Promise<void> {
+async function refuseUnfit(home: string, one: Outdated): Promise<void> {
   const { host, agent, starter } = one;
   if (!belongsTo(agent.pid, null))
     throw new PgorbitError('permission', `the agent of ${host} belongs to another user`, {
@@ -107,7 +107,7 @@ async function refuseUnfit(one: Outdated): Promise<void> {
     });
   if (starter !== 'unit') return;
   // The unit may have been changed since the agent started.
-  const command = await unitCommand(one);
+  const command = (await findUnit({ home, ...one }))?.command ?? '';
   const hint = 'run `pgorbit agent install-service --now`, then try again';
   const program = await realpath(programOf(agent)!).catch(() => null);
   if (program !== AGENT_PROGRAM && !command.includes(` ${AGENT_PROGRAM} `))
@@ -125,20 +125,12 @@ async function refuseUnfit(one: Outdated): Promise<void> {
     );
 }
 
-const outputOf = (program: string, args: string[]): Promise<string> =>
-  run(program, args).then(
+/** Empty if the program does not answer. */
+const versionOf = (node: string): Promise<string> =>
+  run(node, ['--version'], { timeout: SETTLE_MS }).then(
     ({ stdout }) => stdout,
     () => '',
   );
-
-const versionOf = (node: string): Promise<string> => outputOf(node, ['--version']);
-
-/** What the agent's unit runs at its next start. Empty if systemd can't be asked. */
-async function unitCommand(one: Outdated): Promise<string> {
-  const show = (manager: string): Promise<string> =>
-    outputOf('systemctl', [manager, 'show', '--property=ExecStart', unitName(one)]);
-  return (await Promise.all(['--system', '--user'].map(show))).join('');
-}
 
 async function replaceInTurn(
   control: Control,
