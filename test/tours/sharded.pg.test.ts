@@ -51,7 +51,7 @@ step('`add coordinator` opens another way to the rows', async () => {
 
 step('a restore in place is refused at once, and names the other way', async () => {
   expect(await cluster.cli('restore', '--in-place', '--yes')).toMatchObject({
-    code: 3,
+    code: 2,
     stderr: expect.stringMatching(/go back together.*restore --as NAME/s),
   });
 });

@@ -1,4 +1,5 @@
 /** `pgorbit restore --in-place`, `--undo` and `--discard`: asks the agents, and shows their progress. */
+import { PgorbitError } from '../../system/errors.ts';
 import { resolve } from 'node:path';
 import { describeTarget, type Target, textOf } from '../../backup/restore/target.ts';
 import { isS3 } from '../../backup/s3/settings.ts';
@@ -48,9 +49,11 @@ export function restoreInPlace(
   return withCluster(control, async (cluster) => {
     const before = await cluster.status();
     const { spec } = await cluster.document();
-    // A sharded cluster is refused below, so nobody is asked to choose one of its groups.
-    const gtm = Object.values(spec.groups).find(({ sharding }) => sharding !== undefined);
-    const { name } = groupAmong(before.groups, options.group ?? gtm?.name);
+    // Nobody is asked to choose among groups that would all be refused.
+    const refusals = before.groups.map((group) => whyNotInPlace(spec, group.name, false));
+    if (options.group === undefined && refusals[0] && !refusals.includes(null))
+      throw new PgorbitError('usage', refusals[0].message, { hint: refusals[0].hint });
+    const { name } = groupAmong(before.groups, options.group);
     requireRelease(before.agents, 'restore-in-place', 'a restore in place');
     const delta = options.delta === true;
     if (delta) requireRelease(before.agents, 'delta-restore', 'a delta restore');
