@@ -96,8 +96,6 @@ function survivorsOf(world: World, record: GroupRecord): Survivor[] {
     // Wiped, half rewound or half copied.
     if (marker.incarnation === 0 || data === null || data.wal.length === 0) return [];
     if ([...strays].some((stray) => data.wal.includes(stray))) return [];
-    // Data that are to be kept for a person are not recalled, because their repair would erase them.
-    if (marker.incarnation <= (member.kept?.incarnation ?? 0)) return [];
     // Data that await their repair are intact, unless they belong to another history. Without
     // voters, nothing bounds the commits that they lack.
     const mayBeForeign =
