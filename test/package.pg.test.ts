@@ -42,9 +42,8 @@ test.each([
   ['--only=rpm', 'must be deb or tar'],
   ['--maintainer=nobody', 'must have the form'],
   ['--node=/bin/true', 'is not a Node'],
-  ['--node-license=/none', "Node's LICENSE is missing|not self-contained"],
 ])('the build refuses %s', async (option, message) => {
-  expect(await build(option)).toMatchObject({ code: 1, stderr: expect.stringMatching(message) });
+  expect(await build(option)).toMatchObject({ code: 1, stderr: expect.stringContaining(message) });
 });
 
 test.skipIf(CONDAS_NODE === undefined)(
@@ -97,6 +96,13 @@ describe.skipIf(!IS_POSSIBLE)('the package (needs root, dpkg and a self-containe
   afterAll(async () => {
     await machine?.stop('SIGKILL');
     await rm(folder, { recursive: true });
+  });
+
+  test("is not built without Node's license", async () => {
+    expect(await build('--node-license=/none')).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining("Node's LICENSE is missing"),
+    });
   });
 
   test('is built and installed, and needs no program of the PATH', async () => {
