@@ -22,6 +22,8 @@ import { nearestFolder } from '../../system/nearest-folder.ts';
 import { imageFsHere } from '../../volume/image-fs.ts';
 import { refuseLockouts } from './lockout.ts';
 import { judgeMemory, memoryFacts } from './memory.ts';
+import { runningAgent } from '../process/pid-file.ts';
+import { agentDir } from '../../system/home.ts';
 import { placeIn } from '../storage.ts';
 import {
   FIRST_AGENT_PORT,
@@ -146,7 +148,7 @@ export function refuseAll(problems: readonly ErrorReport[]): void {
   );
 }
 
-async function checkHost({ after, running }: CheckInput, name: string): Promise<void> {
+async function checkHost({ home, after, running }: CheckInput, name: string): Promise<void> {
   const host = after.hosts[name];
   if (host === undefined || running.includes(name)) return;
   const exactly = host.port !== null;
@@ -158,7 +160,8 @@ async function checkHost({ after, running }: CheckInput, name: string): Promise<
   }).catch((error: unknown) => {
     throw hasCode(error, 'host-unreachable') ? notHere(name, host.address) : error;
   });
-  if (port === null)
+  // A unit may have started the agent since `running` was read. It claims its folder before its port.
+  if (port === null && (await runningAgent(agentDir(home, after.cluster, name))) === null)
     throw inUse(`the agent of host ${name}`, host.address, host.port ?? FIRST_AGENT_PORT);
 }
 
