@@ -51,6 +51,10 @@ describe('simulated groups', () => {
     },
   );
 
+  it.each([1231, 2270])('repair members that have WAL from after a fork: %i', async (seed) => {
+    expect((await runSeed({ seed })).violation).toBeNull();
+  });
+
   it.each([1561, 2229])(
     'overwrite nothing for a delta restore that is still being verified: %i',
     async (seed) => {

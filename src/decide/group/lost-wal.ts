@@ -82,18 +82,21 @@ export function hearUnheard(context: Context): boolean {
     const found = member.name === record.primary ? 'nothing' : findings(context, member.name, loss);
     if (found === null) continue;
     context.change({ members: { ...context.record.members, [member.name]: member } });
-    if (found !== 'nothing') keep(context, member.name, found.loss, found.why);
+    if (found !== 'nothing') keep(context, member.name, found);
     changed = true;
   }
   return changed;
 }
 
+interface Finding {
+  loss: Loss;
+  why: string;
+  /** Whether the data belong to the group's history up to a known fork. */
+  forked?: true;
+}
+
 /** What an unheard voter has that the group lacks; null while this is not known. */
-function findings(
-  context: Context,
-  name: string,
-  loss: Loss,
-): { loss: Loss; why: string } | 'nothing' | null {
+function findings(context: Context, name: string, loss: Loss): Finding | 'nothing' | null {
   const { term, timelines } = context.record;
   const report = context.report(name);
   if (report?.goalTerm !== term) return null;
@@ -110,6 +113,7 @@ function findings(
       ? 'nothing'
       : {
           loss,
+          forked: true,
           why: `its WAL ends at ${where(promised)}, but the group continued from ${fork.begin} while it was absent`,
         };
   }
@@ -150,21 +154,27 @@ export function wentBack(context: Context): boolean {
     return false;
   }
   const why = `the primary ${record.primary} went back to ${report.lsn}, before WAL that it had sent`;
-  for (const { name } of others) keep(context, name, 'likely', why);
+  for (const { name } of others) keep(context, name, { loss: 'likely', why });
   return others.length > 0;
 }
 
 /** Gives the member new data, and has its agent keep the present ones until a person deletes them. */
-function keep(context: Context, name: string, loss: Loss, why: string): void {
+function keep(context: Context, name: string, { loss, why, forked }: Finding): void {
   const { members } = context.record;
   const number = Math.max(...Object.values(members).map(({ kept }) => kept?.number ?? 0)) + 1;
   const message =
     loss === 'likely'
       ? `acknowledged commits are probably lost: ${why}`
       : `acknowledged commits are lost if another voter's disk went back in time: ${why}`;
-  const { incarnation } = context.member(name);
+  const { incarnation, joined, former } = context.member(name);
   context.changeMember(name, { kept: { number, incarnation, loss, message } });
   startNewIncarnation(context, name, { reinitMethod: 'copy', automatic: true });
+  // Until they are set aside, an election can recall them, also if they awaited a rewind before.
+  const present = joined ? incarnation : former?.replacedBy === incarnation && former.incarnation;
+  if (forked && present !== false)
+    context.changeMember(name, {
+      former: { incarnation: present, replacedBy: incarnation + 1, forked },
+    });
   context.tell({
     level: loss === 'likely' ? 'error' : 'warning',
     kind: 'wal-lost',

@@ -42,6 +42,8 @@ export function startNewIncarnation(context: Context, name: string, how: Repair 
     joined: false,
     provenIn: context.record.term,
     ...how,
+    // An election may have recalled data that are to be kept, and a rewind would erase their WAL.
+    ...(member.incarnation <= (member.kept?.incarnation ?? 0) && { reinitMethod: 'copy' }),
   });
   // A rewind replaces only some of the pages.
   if (context.member(name).reinitMethod === 'copy') forgetDamage(context, name);

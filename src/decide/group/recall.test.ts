@@ -15,8 +15,8 @@ function promise(scene: Scene, name: string, timeline: number, lsn: string): Sce
   return scene.report(name, { goalTerm: term, promised: { term, timeline, lsn, ...forks } });
 }
 
-/** n2 has replaced the lost n1 and is lost too. n1 has returned, with WAL beyond the fork. */
-function secondFailure(n1: Partial<MemberReport> = {}, third: 'replica' | 'logger' = 'replica') {
+/** n2 has replaced the lost n1. */
+function firstFailure(third: 'replica' | 'logger' = 'replica'): Scene {
   const scene = new Scene(VOTERS).add('n3', third);
   Object.assign(scene.spec, { storage: 'local', volume: null, commit: 'quorum' });
   scene.record!.voters = VOTERS;
@@ -26,6 +26,12 @@ function secondFailure(n1: Partial<MemberReport> = {}, third: 'replica' | 'logge
   promise(promise(scene, 'n2', 1, '0/200'), 'n3', 1, '0/180').decide();
   scene.report('n2', { inRecovery: false, term: 2, timeline: 2, history: FORKS });
   expect(scene.decide()).toMatchObject({ term: 2, primary: 'n2' });
+  return scene;
+}
+
+/** n2 is lost too. n1 has returned, with WAL beyond the fork. */
+function secondFailure(n1: Partial<MemberReport> = {}, third: 'replica' | 'logger' = 'replica') {
+  const scene = firstFailure(third);
   scene.quiet('n2').decide(3_001);
   scene.report('n1', { ...down(false), timeline: null, goalTerm: 2, ...n1 }).decide(ABSENT_MS);
   expect(scene.wait(5_000)).toMatchObject({ term: 3, promotion: { phase: 'promise' } });
@@ -95,6 +101,40 @@ describe('an old primary that is not rewound yet', () => {
     scene.record = context.record;
     expect(vote(scene, [2, '0/210']).record!.promotion?.phase).toBe('promise');
     expect(waitOf(scene)).toContain('n1 has outdated data');
+  });
+});
+
+describe('an old primary whose data are to be kept as `wal-lost`', () => {
+  function found(timeline = 1): Scene {
+    const scene = firstFailure();
+    scene.member('n1').unheard = 'possible';
+    scene.report('n1', { ...down(false), timeline: null });
+    promise(scene, 'n1', timeline, '0/300').decide();
+    expect(scene.member('n1')).toMatchObject({ incarnation: 3, kept: { incarnation: 2 } });
+    scene.quiet('n2').decide(ABSENT_MS);
+    expect(scene.wait(5_000)).toMatchObject({ term: 3, promotion: { phase: 'promise' } });
+    return scene;
+  }
+
+  it('votes, and is then set aside, although an old primary would be rewound', () => {
+    const scene = vote(found(), [2, '0/210']);
+    scene.record!.promotion!.predecessors.push({ member: 'n1', host: scene.member('n1').host });
+    expect(promoted(scene, 'n3').member('n1')).toMatchObject({
+      incarnation: 2,
+      reinitMethod: 'copy',
+      kept: { incarnation: 1 },
+    });
+  });
+
+  it('has nothing to keep if it wins', () => {
+    const scene = promoted(vote(found(), [1, '0/180']), 'n1');
+    expect(scene.member('n1')).toMatchObject({ incarnation: 1, kept: { incarnation: 0 } });
+  });
+
+  it('does not vote with WAL of a timeline that the group does not know', () => {
+    const scene = vote(found(7), [2, '0/210'], [7, '0/300']);
+    expect(scene.record!.promotion?.phase).toBe('promise');
+    expect(scene.member('n1').incarnation).toBe(3);
   });
 });
 

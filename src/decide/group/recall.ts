@@ -116,6 +116,8 @@ function takeBack(context: Context, { former, ...member }: MemberRecord): void {
   const { name } = member;
   const kept = { ...member, incarnation: former!.incarnation, joined: true, provenIn: NO_TERM };
   context.change({ members: { ...members, [name]: kept } });
+  // The later incarnations will be used again, for other data.
+  keepOnlyUpTo(context, name, kept.incarnation);
   context.tell({
     level: 'info',
     kind: 'member-recalled',
@@ -126,11 +128,19 @@ function takeBack(context: Context, { former, ...member }: MemberRecord): void {
     finish(context, false, `${name} keeps its data for now, because the election needs its vote`);
 }
 
+/** Limits which of the member's data are kept as `wal-lost` (lost-wal.ts). */
+function keepOnlyUpTo(context: Context, name: string, incarnation: number): void {
+  const { kept } = context.member(name);
+  if (kept !== undefined && kept.incarnation > incarnation)
+    context.changeMember(name, { kept: { ...kept, incarnation } });
+}
+
 /** At the end of an election, orders the repairs again that were taken back for it. */
 export function repairRecalled(context: Context, { recalled = [] }: Promotion): void {
   const { primary, members } = context.record;
   for (const name of recalled)
-    if (name !== primary && members[name]?.joined === true)
+    if (name === primary) keepOnlyUpTo(context, name, members[name]!.incarnation - 1);
+    else if (members[name]?.joined === true)
       startRepair(context, name, members[name].automatic && { automatic: true });
 }
 
