@@ -25,7 +25,7 @@ jobs:
       # the container's overlay file system.
       options: --privileged --init --volume /dev:/dev --volume /tmp
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           # Tests build earlier releases from the history.
           fetch-depth: 0
