@@ -415,7 +415,7 @@ describe.each(installedVersions())('PostgreSQL %i', (version) => {
   });
 
   test.skipIf(version !== 15 || !existsSync(join(VERSIONS[15]!, 'pg_dump')))(
-    "dumps, including pg_upgrade's, omit the views and restore without errors (only with PostgreSQL 15 and its pg_dump)",
+    `dumps, including pg_upgrade's, omit the views and restore without errors (${version === 15 ? 'needs pg_dump' : 'only with PostgreSQL 15'})`,
     async () => {
       const at = ['-h', '127.0.0.1', '-p', String(server.port), '-U', 'postgres'];
       const client = (program: string, ...args: string[]) =>
