@@ -106,8 +106,11 @@ function findings(context: Context, name: string, loss: Loss): Finding | 'nothin
     if (promised.astray || isUnknownTimeline(timelines, promised.timeline))
       return { loss: 'possible', why: `its WAL ends at ${where(promised)}, which the group lacks` };
     // An election can leave a recorded timeline behind, if it has heard no member that is on it.
-    const history = context.report(context.record.primary ?? '')?.history ?? timelines;
-    if (fork === undefined && isUnknownTimeline(history, promised.timeline))
+    // So only the primary's own history can clear the member. In a standby site, it reports none.
+    const { primary, standbySite } = context.record;
+    const history = context.report(primary ?? '')?.history ?? (standbySite ? timelines : null);
+    if (fork === undefined && history === null) return null;
+    if (fork === undefined && isUnknownTimeline(history!, promised.timeline))
       return { loss, why: `its WAL ends at ${where(promised)}, which the group lacks` };
     return fork === undefined
       ? 'nothing'

@@ -28,6 +28,10 @@ export function followerName(context: Context, member: MemberRecord): string {
   return `${member.name}@${counts ? context.record.term : NO_TERM}`;
 }
 
+/** Whether the data of the member's present incarnation are to be kept as `wal-lost`. */
+export const isToBeKept = ({ incarnation, kept }: MemberRecord): boolean =>
+  incarnation <= (kept?.incarnation ?? 0);
+
 type Repair = Partial<Pick<MemberRecord, 'reinitAttempts' | 'reinitMethod' | 'automatic'>>;
 
 /**
@@ -43,7 +47,7 @@ export function startNewIncarnation(context: Context, name: string, how: Repair 
     provenIn: context.record.term,
     ...how,
     // An election may have recalled data that are to be kept, and a rewind would erase their WAL.
-    ...(member.incarnation <= (member.kept?.incarnation ?? 0) && { reinitMethod: 'copy' }),
+    ...(isToBeKept(member) && { reinitMethod: 'copy' }),
   });
   // A rewind replaces only some of the pages.
   if (context.member(name).reinitMethod === 'copy') forgetDamage(context, name);

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 import type { MemberReport } from '../../model/report.ts';
 import { electionWait } from './election-wait.ts';
 import { startNewIncarnation } from './proof.ts';
+import { demoted } from './standby-site.ts';
 import { Scene, down } from './testing/build.ts';
 import { ABSENT_MS } from './witnesses.ts';
 
@@ -129,6 +130,23 @@ describe('an old primary whose data are to be kept as `wal-lost`', () => {
   it('has nothing to keep if it wins', () => {
     const scene = promoted(vote(found(), [1, '0/180']), 'n1');
     expect(scene.member('n1')).toMatchObject({ incarnation: 1, kept: { incarnation: 0 } });
+  });
+
+  it('is set aside if its site is demoted during the election', () => {
+    const context = vote(found(), [2, '0/210']).context();
+    Object.assign(context.input, { site: { role: 'standby', handedOver: true } });
+    expect(demoted(context)).toBe(true);
+    expect(context.member('n1')).toMatchObject({ incarnation: 2, reinitMethod: 'copy' });
+  });
+
+  it("is found only by the primary's history, if the record has an abandoned timeline", () => {
+    const scene = promoted(vote(found(), [1, '0/180']), 'n1');
+    const { history } = scene.reports['n1']!;
+    scene.report('n1', { history: null }).report('n2', { ...down(false), timeline: null });
+    promise(scene, 'n2', 2, '0/280').decide();
+    expect(scene.member('n2')).toMatchObject({ unheard: 'possible', goal: { kind: 'promise' } });
+    scene.report('n1', { history }).decide();
+    expect(scene.member('n2')).toMatchObject({ kept: { loss: 'possible' }, reinitMethod: 'copy' });
   });
 
   it('does not vote with WAL of a timeline that the group does not know', () => {

@@ -92,6 +92,7 @@ const TESTS: Record<string, () => void> = {
       timelines: [{ timeline: 2, begin: '0/100' }],
     });
     for (const name of ['n2', 'n3']) scene.member(name).unheard = 'likely';
+    scene.report('n1', { history: scene.record!.timelines });
     scene.decide();
     expect(scene.goals()).toEqual({ n1: 'primary', n2: 'promise', n3: 'promise' });
     scene.report('n2', { promised: { term: 1, timeline: 1, lsn: '0/100' } });

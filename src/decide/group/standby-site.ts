@@ -15,7 +15,7 @@ import {
 import { finish } from './finish.ts';
 import { newMember } from './members.ts';
 import { awaitsNews } from './news.ts';
-import { proveByTimeline, startNewIncarnation } from './proof.ts';
+import { proveByTimeline, isToBeKept, startNewIncarnation } from './proof.ts';
 import { nextTimeline } from './timelines.ts';
 import type { MemberRecord } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
@@ -80,9 +80,9 @@ export function demoted(context: Context): boolean {
     voters: [],
     voterChange: null,
   });
-  for (const { name } of Object.values(record.members)) {
-    if (!input.site.handedOver && writers.has(name))
-      startNewIncarnation(context, name, { reinitMethod: 'rewind', automatic: true });
+  for (const member of Object.values(record.members)) {
+    if (isToBeKept(member) || (!input.site.handedOver && writers.has(member.name)))
+      startNewIncarnation(context, member.name, { reinitMethod: 'rewind', automatic: true });
   }
   context.tell({
     level: 'warning',

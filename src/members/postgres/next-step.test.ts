@@ -312,6 +312,21 @@ describe('the next step', () => {
     expect(renewed('copy')).toEqual({ do: 'set-aside' });
   });
 
+  it.each([
+    [1, 'set-aside'],
+    [0, 'rewind'],
+  ])('never rewinds data that are kept as `wal-lost` up to incarnation %i', (incarnation, step) => {
+    const kept = { number: 1, incarnation, loss: 'possible', message: '' } as const;
+    expect(
+      nextStep({
+        goal: goalOf('follow'),
+        member: { ...member, reinitMethod: 'rewind', kept },
+        term: TERM,
+        facts: postgresFacts({ data: { ...standby, incarnation: 1 }, ...DOWN }),
+      }),
+    ).toEqual({ do: step });
+  });
+
   it('restarts the primary as a primary if a user has added standby.signal', () => {
     const stopped = { data: standby, ...DOWN, startedFor: 2 };
     expect(next('primary', stopped)).toEqual(START);

@@ -134,7 +134,7 @@ const refused = (code: ErrorReport['code'], message: string): Step => ({
 
 export interface StepInput {
   goal: Goal;
-  member: Pick<MemberRecord, 'name' | 'incarnation' | 'restarts' | 'reinitMethod'>;
+  member: Pick<MemberRecord, 'name' | 'incarnation' | 'restarts' | 'reinitMethod' | 'kept'>;
   term: number;
   facts: Facts;
 }
@@ -287,7 +287,9 @@ function follow({ facts, member, term }: StepInput): Step {
   const { data } = facts;
   if (data === null || data.incarnation < member.incarnation) {
     if (facts.process !== 'none') return { do: 'stop', mode: 'fast' };
-    if (data !== null && member.reinitMethod === 'rewind' && !facts.rewindFailed)
+    // A rewind would erase the WAL for which the data are kept.
+    const mayRewind = data !== null && data.incarnation > (member.kept?.incarnation ?? -1);
+    if (mayRewind && member.reinitMethod === 'rewind' && !facts.rewindFailed)
       return { do: 'rewind' };
     return data !== null || facts.debris ? { do: 'set-aside' } : { do: 'attach' };
   }
