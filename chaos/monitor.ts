@@ -95,7 +95,7 @@ export class Monitor {
     let error: string | null = null;
     try {
       const client = await connectTo(place, { connectMs: PROBE_MS });
-      const limit = setTimeout(() => drop(client), began + PROBE_MS - clock());
+      const limit = setTimeout(() => drop(client), Math.max(0, began + PROBE_MS - clock()));
       await write(client, this.history, row).finally(() => {
         clearTimeout(limit);
         drop(client);

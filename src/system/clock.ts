@@ -40,8 +40,8 @@ function sleptMs(): number {
 export const CLOCK: Clock = {
   now: () => sleptMs() + performance.now(),
   after(ms, run) {
-    // setTimeout ignores fractions of a millisecond and does not support Infinity.
-    const timer = ms === Infinity ? undefined : setTimeout(run, Math.ceil(ms));
+    // setTimeout ignores fractions of a millisecond, and warns of Infinity and of negative times.
+    const timer = ms === Infinity ? undefined : setTimeout(run, Math.max(0, Math.ceil(ms)));
     return () => clearTimeout(timer);
   },
 };
