@@ -18,7 +18,7 @@ import { readControlFile } from '../control.ts';
 import { RewindSource, watchSource } from './source.ts';
 import { caughtUp, contents, follow, makePair, promote, rewindTo } from './testing/pair.ts';
 import { work } from './testing/workload.ts';
-import { errorOf } from '../../system/testing/fixtures.ts';
+import { errorOf, temporaryFolder } from '../../system/testing/fixtures.ts';
 
 /** A hash of all file names and contents. */
 function digest(folder: string): string {
@@ -90,7 +90,7 @@ describe.skipIf(!Number.isFinite(newest))('an unsafe rewind (needs PostgreSQL)',
     });
     expect(ahead).toMatch(/^wal-invalid: .*may contain changes up to 0\/70000000/);
 
-    symlinkSync('/tmp', join(old.data, 'base/16500'));
+    symlinkSync(temporaryFolder(), join(old.data, 'base/16500'));
     expect(await refused(old, next)).toMatch(/^unsafe: .*neither a file nor a folder/);
     rmSync(join(old.data, 'base/16500'));
     writeFileSync(join(old.data, 'backup_label'), '');
