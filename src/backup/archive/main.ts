@@ -8,7 +8,7 @@ import { dirname } from 'node:path';
 import { claimFolder } from '../../system/companion.ts';
 import { endWith, log } from '../../system/companion-log.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { Lifecycle } from '../../system/lifecycle.ts';
+import { Bell, Lifecycle } from '../../system/lifecycle.ts';
 import { openNamed } from '../open-store.ts';
 import { type ArchiveOrders, archiveContinuously, BEGINNING } from './continuous.ts';
 import { readConfig, writeStatus } from './files.ts';
@@ -69,23 +69,26 @@ async function main(file: string | undefined): Promise<void> {
   let config = first;
   let progress = BEGINNING;
   let told = '';
+  const summary = ({ error, state, source, timeline } = progress): string =>
+    `${state} ${source ?? ''} ${timeline ?? ''} ${error?.message ?? ''}`.trimEnd();
   const show = async (): Promise<void> => {
-    const { error, state, source, timeline } = progress;
-    const text = `${state} ${source ?? ''} ${timeline ?? ''} ${error?.message ?? ''}`.trimEnd();
-    if (text !== told) log(error === null ? 'info' : 'warning', text);
+    const text = summary();
+    if (text !== told) log(progress.error === null ? 'info' : 'warning', text);
     told = text;
     await writeStatus(dir, { ...progress, pid: process.pid, epoch: first.epoch, at: Date.now() });
   };
   const life = new Lifecycle((error, what) => log('error', `${what}: ${String(error)}`));
   await show();
-  life.every(TICK_MS, 'following the agent', async () => {
+  const changed = new Bell();
+  const follow = async (): Promise<void> => {
     const now = await readConfig(dir);
     if (now === null) ending.abort();
     else {
       config = now;
       await show();
     }
-  });
+  };
+  life.every(TICK_MS, 'following the agent', follow, changed);
   try {
     await archiveContinuously({
       cluster: first.cluster,
@@ -110,6 +113,8 @@ async function main(file: string | undefined): Promise<void> {
       orders: () => ordersIn(config),
       onProgress: (now) => {
         progress = now;
+        // A late error would reach the status only after a quick restart of the server has ended.
+        if (summary() !== told) changed.ring();
       },
     });
   } finally {
