@@ -68,7 +68,12 @@ test('a lock in the database postgres is named, fails no check, and costs few co
   }
   expect(await cluster.group()).toMatchObject({ state: 'degraded', routers: [{ error: null }] });
   // The agent has one for each of its two roles at most, and the router has one.
-  expect(waitingOn(pid!)).toBeOneOf([2, 3]);
+  expect(waitingOn(pid!, /pgorbit_.*\[local\] startup waiting/)).toBeOneOf([2, 3]);
+  // A comparison of the declared roles, which logs in by TCP, may have begun before the finding.
+  await expect
+    .poll(async () => (await cluster.cli('status', '--json')).stdout)
+    .toContain('a login to the primary of main has no answer');
+  expect(waitingOn(pid!, /pgorbit_.*\) startup waiting/)).toBeLessThanOrEqual(1);
 
   await reader.query('commit');
   expect(await vacuumed).toBe('done');

@@ -6,6 +6,10 @@ import type { GroupSpec } from './spec.ts';
 
 export const STALL_TIMEOUT_MS = 15_000;
 
+/** Why new clients can't connect, if a lock holds up only one database. */
+export const POSTGRES_UNANSWERED =
+  'logins to the database postgres get no answer, unlike those to template1';
+
 export const stallTimeoutOf = (spec: Pick<GroupSpec, 'stallTimeoutMs'>): number =>
   spec.stallTimeoutMs ?? STALL_TIMEOUT_MS;
 

@@ -1,19 +1,23 @@
 /** Looks for drift from time to time, and answers those who ask for it. */
 import { onlyFollows } from '../../decide/adoption/view.ts';
+import type { StatusDocument } from '../../model/api.ts';
+import { leavesClientsWaiting } from '../../model/compat.ts';
 import {
   type DeclaredReport,
   declares,
   type GivenPassword,
+  nodesOf,
   notChecked,
   withFiles,
 } from '../../model/declared.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
-import { toReport } from '../../system/errors.ts';
+import { POSTGRES_UNANSWERED } from '../../model/stall.ts';
+import { PgorbitError, toReport } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { same } from '../../system/same.ts';
 import { currentStatus, type StatusNeeds } from '../status/current-status.ts';
 import { declaresSame, lastDriftOf } from './last-drift.ts';
-import type { DeclaredNeeds } from './servers.ts';
+import { type DeclaredNeeds, writerOf } from './servers.ts';
 import { compare } from './survey.ts';
 
 export type DriftNeeds = DeclaredNeeds & StatusNeeds;
@@ -27,11 +31,27 @@ async function declaring(agent: DriftNeeds, spec: ClusterSpec | undefined): Prom
   return groups.length === 0 || onlyFollows(await currentStatus(agent)) ? [] : groups;
 }
 
-const refresh = (agent: DriftNeeds, group: GroupSpec): Promise<void> =>
-  lastDriftOf(agent).refresh(
-    group,
-    async (signal) => (await compare(agent, await currentStatus(agent), group, { signal })).report,
+/** A login that waits for a lock keeps its connection slot after the job has given it up. */
+function mayHoldLoginsUp(status: StatusDocument, node: string): boolean {
+  const { problems = [], unchecked = false } = writerOf(status, node) ?? {};
+  return (
+    unchecked ||
+    leavesClientsWaiting(problems) ||
+    problems.some(({ message }) => message.endsWith(POSTGRES_UNANSWERED))
   );
+}
+
+const refresh = (agent: DriftNeeds, group: GroupSpec): Promise<void> =>
+  lastDriftOf(agent).refresh(group, async (signal) => {
+    const status = await currentStatus(agent);
+    const locked = nodesOf(group).find((node) => mayHoldLoginsUp(status, node));
+    if (locked !== undefined)
+      throw new PgorbitError(
+        'operation-failed',
+        `a login to the primary of ${locked} has no answer`,
+      );
+    return (await compare(agent, status, group, { signal })).report;
+  });
 
 /** A chore of the leading agent. */
 export async function watchDrift(agent: DriftNeeds, stopping: AbortSignal): Promise<void> {

@@ -6,7 +6,7 @@ import { DatabaseError } from 'pg';
 import { isAway, TOO_MANY_CONNECTIONS } from '../../engine/sql.ts';
 import { UNANSWERED } from '../../model/compat.ts';
 import type { MemberProblem } from '../../model/report.ts';
-import { LOGIN_EVERY_MS, STALL_TIMEOUT_MS } from '../../model/stall.ts';
+import { LOGIN_EVERY_MS, POSTGRES_UNANSWERED, STALL_TIMEOUT_MS } from '../../model/stall.ts';
 import type { Clock } from '../../system/clock.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
@@ -146,7 +146,7 @@ const TIMED_OUT: Refusal = {
 };
 
 const ONE_TIMED_OUT: Refusal = {
-  message: 'logins to the database postgres get no answer, unlike those to template1',
+  message: POSTGRES_UNANSWERED,
   hint: 'a session in that database may hold or await a lock on a system catalog (`select * from pg_locks where not granted`, in another database)',
 };
 
