@@ -36,10 +36,8 @@ const copy = (from: string, to: string) =>
 
 /** Starts the agent of a group that can't become healthy. */
 async function upInVain(): Promise<void> {
-  // On a slow machine, the agent's start alone can use up the timeout.
-  await expect
-    .poll(async () => (await cluster.cli('up', '--timeout', '5s')).stderr)
-    .toContain('] apply');
+  const { stderr } = await cluster.cli('up', '--timeout', '5s');
+  expect(stderr, 'it has got past the start of the agent').toContain('] apply');
 }
 
 async function startWriter(): Promise<void> {
