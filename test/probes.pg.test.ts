@@ -55,6 +55,8 @@ test('a lock in the database postgres is named, fails no check, and costs few co
   await runAt(application, 'create table t (i int)');
   const [reader, vacuum] = [await connect(postgres), await connect(postgres)];
   onTestFinished(async () => void (await Promise.all([reader.end(), vacuum.end()])));
+  // After this comparison of the declared roles, the next is due only when the lock has been found.
+  await cluster.must('up', '--dry-run');
   await reader.query('begin; select count(*) from pg_class');
   const vacuumed = vacuum.query('vacuum full pg_class').then(() => 'done', String);
 
@@ -67,13 +69,12 @@ test('a lock in the database postgres is named, fails no check, and costs few co
     await sleep(1_000);
   }
   expect(await cluster.group()).toMatchObject({ state: 'degraded', routers: [{ error: null }] });
-  // The agent has one for each of its two roles at most, and the router has one.
-  expect(waitingOn(pid!, /pgorbit_.*\[local\] startup waiting/)).toBeOneOf([2, 3]);
-  // A comparison of the declared roles, which logs in by TCP, may have begun before the finding.
   await expect
     .poll(async () => (await cluster.cli('status', '--json')).stdout)
     .toContain('a login to the primary of main has no answer');
-  expect(waitingOn(pid!, /pgorbit_.*\) startup waiting/)).toBeLessThanOrEqual(1);
+  // The agent has one for each of its two roles at most, and the router has one.
+  // A statement of an open session also waits now and then, but unlike a login it times out.
+  await expect.poll(() => waitingOn(pid!), { timeout: 10_000 }).toBeOneOf([2, 3]);
 
   await reader.query('commit');
   expect(await vacuumed).toBe('done');
