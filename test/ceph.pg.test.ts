@@ -22,6 +22,7 @@ import { loseAll } from './support/lose-all.ts';
 import { OLD_BIN, UPGRADE } from './support/major-upgrade.ts';
 import { queryAt } from './support/old-servers.ts';
 import { mustRun, runProgram } from './support/program.ts';
+import { upInVain } from './support/up-in-vain.ts';
 import { healthy, WAIT } from './tours/tour.ts';
 
 const whyNot = await whyNoCeph();
@@ -191,10 +192,11 @@ describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000
     await ask("update notes set note = 'later'");
     await cluster.must('down');
     await ceph.admin('rbd', 'snap', 'rollback', `${image}@mine`);
-    expect((await cluster.cli('up', '--timeout', '10s')).code).not.toBe(0);
-    await expect
-      .poll(async () => (await cluster.cli('status')).stdout, WAIT)
-      .toContain('somebody has rolled it back');
+    await upInVain(cluster, () =>
+      expect
+        .poll(async () => (await cluster.cli('status')).stdout, WAIT)
+        .toContain('somebody has rolled it back'),
+    );
     await cluster.must('promote', 'n1', '--force', '--accept-loss');
     await cluster.must('restart');
     expect(await ask('table notes')).toBe('first');

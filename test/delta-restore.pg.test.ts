@@ -35,7 +35,7 @@ import {
   openCluster,
   restore,
   SETTINGS,
-  upInVain,
+  startAgents,
   upQuorum,
 } from './support/in-place.ts';
 import { sharedManifest } from './support/manifest.ts';
@@ -208,7 +208,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i', (version) => {
     // This one takes the place of the first, and fails, so that the usual rules apply again.
     expect((await cluster.cli('restore', ...DELTA, '--yes')).stderr).toContain('was changed');
     await cluster.must('down');
-    await upInVain();
+    await startAgents();
     const answerTo = async (command: string): Promise<string> =>
       (await cluster.cli(...command.split(' '), '--timeout', '5s')).stderr;
     expect(await answerTo('promote n1 --force')).toContain('cannot promote n1');

@@ -14,7 +14,7 @@ import {
   openCluster,
   restore,
   SETTINGS,
-  upInVain,
+  startAgents,
 } from './support/in-place.ts';
 
 describe.each(onVersion(18))(
@@ -57,7 +57,7 @@ describe.each(onVersion(18))(
       await cluster.must('down');
       for (const name of ['n1', 'n2'])
         rmSync(join(cluster.volume, 'test', 'main', name), { recursive: true });
-      await upInVain();
+      await startAgents();
       await restore('--in-place');
       await expectWhole('a b c d');
     });

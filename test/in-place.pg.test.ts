@@ -18,7 +18,7 @@ import {
   prepared,
   restore,
   SOON,
-  upInVain,
+  startAgents,
   upQuorum,
 } from './support/in-place.ts';
 
@@ -91,7 +91,7 @@ describe.each(onVersion(18))('a quorum group of PostgreSQL %i with a router', (v
     await cluster.must('down');
     for (const name of ['n1', 'n2'])
       writeFileSync(join(dirOf(name), 'data', 'global', 'pg_control'), Buffer.alloc(8192, 1));
-    await upInVain();
+    await startAgents();
     await restore('--in-place');
     await expectWhole(before);
     expect(keptPaths(await group())).toHaveLength(kept + 3);

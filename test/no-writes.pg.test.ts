@@ -11,6 +11,7 @@ import { askMember } from './support/ask.ts';
 import { statusAt } from './support/checks.ts';
 import { TestCluster } from './support/cluster.ts';
 import { DEBIAN_15, whyNoEngine } from './support/scenes.ts';
+import { upInVain } from './support/up-in-vain.ts';
 
 const run = (program: string, ...args: string[]) =>
   execFileSync(program, args, { encoding: 'utf8' }).trim();
@@ -244,8 +245,7 @@ describe.skipIf(lacks15 !== null)(
       const checks = await checksOf('n1');
       await cluster.must('down');
       ageData(bin!, data!, { xid: 2 ** 31 - 2_000_000 });
-      await cluster.cli('up', '--timeout', '10s');
-      await expect.poll(firstReason).toMatchObject(refusal('wraparound'));
+      await upInVain(cluster, () => expect.poll(firstReason).toMatchObject(refusal('wraparound')));
       await expect.poll(checks).toEqual(NO_WRITES);
       expect(await cluster.cli('status', '--check')).toMatchObject({
         code: 1,

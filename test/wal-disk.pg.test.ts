@@ -9,6 +9,7 @@ import { TestCluster } from './support/cluster.ts';
 import { targetsOf } from './support/connect.ts';
 import { queryAt } from './support/old-servers.ts';
 import { mustRun, runProgram } from './support/program.ts';
+import { upInVain } from './support/up-in-vain.ts';
 import { makeTestVolume, type TestVolume, whyNoImages } from './support/volume.ts';
 import { Writer } from './support/writer.ts';
 import { amcheck, NEW_BIN, OLD_BIN, SAMPLE, UPGRADE } from './support/major-upgrade.ts';
@@ -33,12 +34,6 @@ const walOf = async (member: string) => dirname(await readlink(join(dirOf(member
 const counterOf = async (member: string) => (await readPlace(dirOf(member)))!.counter;
 const copy = (from: string, to: string) =>
   mustRun('sh', ['-c', 'until rm -rf "$1" && cp -a "$0" "$1"; do :; done', from, to]);
-
-/** Starts the agent of a group that can't become healthy. */
-async function upInVain(): Promise<void> {
-  const { stderr } = await cluster.cli('up', '--timeout', '5s');
-  expect(stderr, 'it has got past the start of the agent').toContain('] apply');
-}
 
 async function startWriter(): Promise<void> {
   const targets = await targetsIn(cluster);
@@ -124,8 +119,9 @@ describe.skipIf(whyNot !== null)(`on a shared volume${NOTE}`, () => {
     await copy(wal, right);
     await copy(saved, wal);
     const { count } = writer.acknowledgements;
-    await upInVain();
-    await expect.poll(() => cluster.story()).toContain('its disk has gone back in time');
+    await upInVain(cluster, () =>
+      expect.poll(() => cluster.story()).toContain('its disk has gone back in time'),
+    );
     expect(await cluster.group()).toMatchObject({ state: 'down' });
     expect(writer.acknowledgements.count).toBe(count);
     await cluster.killAgent('h1');
@@ -146,8 +142,7 @@ describe.skipIf(whyNot !== null)(`on a shared volume${NOTE}`, () => {
     process.kill(pid!, 'SIGQUIT');
     await expect.poll(() => readdir('/proc')).not.toContain(String(pid));
     await rename(segment, right);
-    await upInVain();
-    await expect.poll(() => cluster.story()).toContain('lacks a segment');
+    await upInVain(cluster, () => expect.poll(() => cluster.story()).toContain('lacks a segment'));
     expect(await cluster.group()).toMatchObject({ state: 'down' });
     await rename(right, segment);
     await expectSound(root);
@@ -255,8 +250,9 @@ describe.skipIf(whyNot !== null)(`in a quorum group${NOTE}`, () => {
     const before = await Promise.all(NAMES.map(walOf));
     await cluster.must('down');
     await mustRun('umount', [root]);
-    await upInVain();
-    await expect.poll(async () => (await cluster.cli('status')).stdout).toContain('is not mounted');
+    await upInVain(cluster, () =>
+      expect.poll(async () => (await cluster.cli('status')).stdout).toContain('is not mounted'),
+    );
     expect(await readdir(root)).toEqual([]);
     await mustRun('mount', ['--bind', `${root}-disk`, root]);
     await expectSound(root);

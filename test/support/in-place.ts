@@ -8,6 +8,7 @@ import { memberDir } from '../../src/system/home.ts';
 import { askMember } from './ask.ts';
 import { TestCluster } from './cluster.ts';
 import { quorumManifest } from './manifest.ts';
+import { upInVain } from './up-in-vain.ts';
 
 interface Restored {
   backup: string | null;
@@ -60,11 +61,9 @@ export async function expectWhole(wanted: string): Promise<void> {
 }
 
 /** Runs `up` until it has started the agents, and waits for members that can't start. */
-export async function upInVain(): Promise<void> {
-  const up = cluster.start(['up']);
+export function startAgents(): Promise<void> {
   const isStopped = async () => (await cluster.call('GET /v1/cluster', {})).document?.stopped;
-  await expect.poll(isStopped).toBe(false);
-  await up.stop('SIGINT');
+  return upInVain(cluster, () => expect.poll(isStopped).toBe(false));
 }
 
 export async function openCluster(): Promise<void> {

@@ -11,6 +11,7 @@ import type { TestCluster } from '../support/cluster.ts';
 import { connectTo } from '../support/connect.ts';
 import { signal } from '../support/host.ts';
 import { loseAll } from '../support/lose-all.ts';
+import { upInVain } from '../support/up-in-vain.ts';
 import { healthy, Tour, WAIT } from './tour.ts';
 
 // The hooks run in reverse order, so Ceph outlasts the clusters.
@@ -135,10 +136,11 @@ step(
   'the old machines can neither attach nor `destroy` the image, but the new ones can',
   async () => {
     const { pid } = await heir.primary();
-    expect((await cluster.cli('up', '--timeout', '5s')).code).not.toBe(0);
-    await expect
-      .poll(() => cluster.story(), WAIT)
-      .toContain('has taken the image databases/test.main over');
+    await upInVain(cluster, () =>
+      expect
+        .poll(() => cluster.story(), WAIT)
+        .toContain('has taken the image databases/test.main over'),
+    );
     expect(await cluster.must('destroy', '--yes')).toMatchObject({
       kept: ["the image databases/test.main is not this cluster's"],
     });

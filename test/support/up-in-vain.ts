@@ -1,0 +1,18 @@
+import { expect } from 'vitest';
+import type { TestCluster } from './cluster.ts';
+
+/**
+ * Runs `up` on a cluster that can't become healthy, and interrupts it when `check` has passed. A
+ * short `--timeout` would not do: on a busy machine, it ends the command before an agent has started.
+ */
+export async function upInVain(cluster: TestCluster, check: () => Promise<void>): Promise<void> {
+  const up = cluster.start(['up']);
+  try {
+    await check();
+  } catch (error) {
+    const { stderr } = await up.stop('SIGINT');
+    throw new Error(`${String(error)}\n\`up\` has printed:\n${stderr}`, { cause: error });
+  }
+  const { code, stderr } = await up.stop('SIGINT');
+  expect(code, stderr).not.toBe(0);
+}
