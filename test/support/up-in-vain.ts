@@ -2,8 +2,8 @@ import { expect } from 'vitest';
 import type { TestCluster } from './cluster.ts';
 
 /**
- * Runs `up` on a cluster that can't become healthy, and interrupts it when `check` has passed. A
- * short `--timeout` would not do: on a busy machine, it ends the command before an agent has started.
+ * Runs `up` on a cluster that can't become healthy, and interrupts it when `check` has passed. Only
+ * then does a short `--timeout` prove something: on a busy machine, the agents need longer to start.
  */
 export async function upInVain(cluster: TestCluster, check: () => Promise<void>): Promise<void> {
   const up = cluster.start(['up']);
@@ -15,4 +15,6 @@ export async function upInVain(cluster: TestCluster, check: () => Promise<void>)
   }
   const { code, stderr } = await up.stop('SIGINT');
   expect(code, stderr).not.toBe(0);
+  const again = await cluster.cli('up', '--timeout', '5s');
+  expect(again.code, again.stderr).not.toBe(0);
 }
