@@ -349,14 +349,4 @@ describe.each(onVersion(18))(`backups of PostgreSQL %i`, (version) => {
       await cluster.must('destroy', '--cluster', 'parts', '--yes');
     },
   );
-
-  test.runIf(version < 17)(
-    'refuses an incremental backup, which PostgreSQL does not support (only before PostgreSQL 17)',
-    async () => {
-      expect(await cluster.cli('backup', '--incremental', '--to', repository)).toMatchObject({
-        code: 2,
-        stderr: expect.stringContaining('incremental backups begin with 17'),
-      });
-    },
-  );
 });

@@ -93,6 +93,14 @@ step(
   },
 );
 
+if (version < 17)
+  step('an incremental backup is refused, because PostgreSQL does not support it', async () => {
+    expect(await cluster.cli('backup', '--incremental')).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining('incremental backups begin with 17'),
+    });
+  });
+
 step('`backup` takes a backup, which `backup verify` reads and `restore --as` starts', async () => {
   await cluster.must('backup');
   expect(await cluster.must('backup', 'verify')).toMatchObject({ sound: true });
