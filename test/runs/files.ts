@@ -106,6 +106,12 @@ const hasLongTests = (file: string): boolean =>
 export const longFiles = (): string[] =>
   serverFiles().filter((file) => ![...QUICK, ...TOURS].includes(file) || hasLongTests(file));
 
+/** The files of a whole run of `test:long` with these words. */
+export const longFilesNamed = (names: readonly string[]): string[] =>
+  longFiles().filter((file) =>
+    names.length > 0 ? matches(file, names) : !matches(file, Object.values(BEFORE_RELEASE).flat()),
+  );
+
 /**
  * Three clusters keep two cores busy. The limits only end what hangs, so they have to hold on the
  * slowest machine. Frequent polls would take the processor from what they wait for.

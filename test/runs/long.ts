@@ -6,11 +6,11 @@ import { BaseSequencer, startVitest, type Reporter, type TestSpecification } fro
 import { ROOT } from '../support/built.ts';
 import { readChange } from './change.ts';
 import { readDurations, recordDurations, shardsOf, slowestFirst } from './durations.ts';
-import { ALONE, BEFORE_RELEASE, longFiles, matches, WITH_SERVERS } from './files.ts';
+import { ALONE, longFiles, longFilesNamed, WITH_SERVERS } from './files.ts';
 import { inOrder, stagesOf, type Stages } from './order.ts';
 import { forgetVerdicts, readResults, recording, resultsFile } from './results.ts';
 import { chooseSeed } from './seed.ts';
-import { SKIPPED } from './skipped.ts';
+import { skippedLine } from './skipped.ts';
 
 interface Options {
   minutes?: number;
@@ -90,12 +90,7 @@ async function run(
     root: ROOT,
     watch: false,
     globalSetup: join(ROOT, 'test/support/global-setup.ts'),
-    reporters: [
-      'default',
-      FAILURES_AT_ONCE,
-      SKIPPED,
-      recording(RESULTS, (file) => !left.has(file)),
-    ],
+    reporters: ['default', FAILURES_AT_ONCE, recording(RESULTS, (file) => !left.has(file))],
     projects: [
       project('first', first, 1, 1),
       project('long', together, jobs, 2),
@@ -123,11 +118,7 @@ async function choose(names: string[], options: Options, command: Command): Prom
     if (!all.some((file) => file.includes(name)))
       command.error(`error: no long test file has "${name}" in its path; --list shows them`);
   const rotates = options.minutes !== undefined;
-  const wanted = all.filter((file) =>
-    names.length > 0
-      ? matches(file, names)
-      : rotates || !matches(file, Object.values(BEFORE_RELEASE).flat()),
-  );
+  const wanted = rotates && names.length === 0 ? all : longFilesNamed(names);
   const { index, count } = options.shard ?? { index: 1, count: 1 };
   const own = shardsOf(wanted, readDurations(), count)[index - 1]!;
   if (!rotates && options.since === undefined) return slowestFirst(own, readDurations());
@@ -171,13 +162,16 @@ async function main(names: string[], options: Options, command: Command): Promis
   const results = readResults(RESULTS);
   if (options.record) recordDurations(longFiles(), results);
   const failed = chosen.filter((file) => results[file]?.passed === false);
-  const passed = chosen.filter((file) => results[file]?.passed).length;
+  const passed = chosen.filter((file) => results[file]?.passed);
+  if (passed.length > 0)
+    console.log(skippedLine(passed.flatMap((file) => results[file]!.skipped ?? [])));
   if (failed.length > 0) {
     console.log(`Failed (${failed.length}): ${failed.join(', ')}`);
     process.exitCode ||= 1;
   }
-  console.log(`Passed in all sittings: ${passed} of ${chosen.length}.`);
-  if (passed < chosen.length) console.log('The same command with --continue runs the others.');
+  console.log(`Passed in all sittings: ${passed.length} of ${chosen.length}.`);
+  if (passed.length < chosen.length)
+    console.log('The same command with --continue runs the others.');
 }
 
 await new Command('npm run test:long --')

@@ -5,7 +5,8 @@ import { findPgBouncer } from '../../src/engine/pgbouncer.ts';
 import { fullBuild } from '../../src/engine/testing/full-builds.ts';
 import { findCitus } from '../../src/sharding/testing/find-citus.ts';
 import { whyNoCeph } from '../ceph/ceph.ts';
-import { BEFORE_RELEASE } from './files.ts';
+import { BEFORE_RELEASE, longFilesNamed } from './files.ts';
+import { forgetVerdicts, resultsFile } from './results.ts';
 import type { Step } from './steps.ts';
 
 function missingProgram(...names: string[]): string | null {
@@ -34,6 +35,7 @@ const long = (name: string, files: string[]): Step => ({
   name,
   command: withS3(npm('test:long', ...files)),
   continueOption: '--continue',
+  reset: () => forgetVerdicts(resultsFile('long'), longFilesNamed(files)),
 });
 
 const whyNoCitus = async (): Promise<string | null> =>

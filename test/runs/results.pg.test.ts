@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { ROOT } from '../support/built.ts';
-import { readResults } from './results.ts';
+import { readResults, type Results } from './results.ts';
 
 const FILES = {
   passes: `test('t', () => {})`,
@@ -20,11 +20,12 @@ const FILES = {
   })`,
 };
 
-test('a file has failed also after an unhandled error, or if its process has died', () => {
+/** Runs the files with vitest, which has to fail. @returns the results by the files' names */
+function resultsOf(files: Record<string, string>): Results {
   const folder = mkdtempSync(join(tmpdir(), 'pgorbit-results-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const results = join(folder, 'results.json');
-  for (const [name, code] of Object.entries(FILES))
+  for (const [name, code] of Object.entries(files))
     writeFileSync(join(folder, `${name}.test.js`), code);
   writeFileSync(
     join(folder, 'vitest.config.mjs'),
@@ -33,14 +34,25 @@ test('a file has failed also after an unhandled error, or if its process has die
   );
   const vitest = join(ROOT, 'node_modules/vitest/vitest.mjs');
   const { status, stderr } = spawnSync(process.execPath, [vitest, 'run'], { cwd: folder });
-  const verdicts = Object.entries(readResults(results)).map(([path, { passed }]) => [
-    basename(path, '.test.js'),
-    passed,
-  ]);
-  expect([status, Object.fromEntries(verdicts)], String(stderr)).toEqual([
-    1,
-    { passes: true, skips: true, fails: false, rejects: false, dies: false },
-  ]);
+  expect(status, String(stderr)).toBe(1);
+  return Object.fromEntries(
+    Object.entries(readResults(results)).map(([path, one]) => [basename(path, '.test.js'), one]),
+  );
+}
+
+test('a file has failed also after an unhandled error, or if its process has died', () => {
+  expect(resultsOf(FILES)).toMatchObject({
+    passes: { passed: true, skipped: [] },
+    skips: { passed: true, skipped: [{ name: 't' }] },
+    fails: { passed: false },
+    rejects: { passed: false },
+    dies: { passed: false },
+  });
+});
+
+test('a file has failed after an unhandled rejection that is no object', () => {
+  const rejects = FILES.rejects.replace('new Error', 'String');
+  expect(resultsOf({ rejects })).toMatchObject({ rejects: { passed: false } });
 });
 
 test('a shard does not record the durations by which the others are chosen', () => {

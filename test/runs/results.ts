@@ -3,9 +3,13 @@ import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from '
 import { dirname, join, relative } from 'node:path';
 import type { Reporter, TestModule } from 'vitest/node';
 import { ROOT } from '../support/built.ts';
+import { skippedIn, type SkippedTest } from './skipped.ts';
 
 /** `passed` is missing if the file has not run since the last fresh start. */
-export type Results = Record<string, { seconds: number; passed?: boolean }>;
+export type Results = Record<
+  string,
+  { seconds: number; passed?: boolean; skipped?: SkippedTest[] }
+>;
 
 export const resultsFile = (run: 'quick' | 'long'): string =>
   join(ROOT, '.cache', `${run}-tests.json`);
@@ -28,9 +32,16 @@ export function forgetVerdicts(file: string, paths: readonly string[]): void {
   writeResults(file, results);
 }
 
-/** Vitest keeps an unhandled error apart from the result of the file that has caused it. */
-const isCauseOf = ({ moduleId }: TestModule, error: unknown): boolean =>
-  (error as { VITEST_TEST_PATH?: string } | null)?.VITEST_TEST_PATH === moduleId;
+/**
+ * Vitest keeps an unhandled error apart from the result of the file that has caused it. It names
+ * that file only if the thrown value is an object; any file may have caused another one.
+ */
+function mayHaveCaused({ moduleId }: TestModule, error: unknown): boolean {
+  const { VITEST_TEST_PATH: path, type } = error as { VITEST_TEST_PATH?: string; type?: string };
+  return path === undefined
+    ? /^(Unhandled Rejection|Uncaught Exception)$/.test(type ?? '')
+    : path === moduleId;
+}
 
 /** Adds each result to `file` at once, so that an interrupted run can be continued. */
 export function recording(file: string, counts: (path: string) => boolean): Reporter {
@@ -38,13 +49,13 @@ export function recording(file: string, counts: (path: string) => boolean): Repo
   let unhandled = (): unknown[] => [];
   const hasPassed = (module: TestModule): boolean =>
     ['passed', 'skipped'].includes(module.state()) &&
-    !unhandled().some((error) => isCauseOf(module, error));
+    !unhandled().some((error) => mayHaveCaused(module, error));
   const record = (module: TestModule): void => {
     // After Ctrl-C, the tests that have not run count as skipped, and their file as passed.
     if (isCancelled || !counts(pathOf(module))) return;
     const { collectDuration, duration } = module.diagnostic();
     const seconds = Math.round((collectDuration + duration) / 1000);
-    const result = { seconds, passed: hasPassed(module) };
+    const result = { seconds, passed: hasPassed(module), skipped: skippedIn(module) };
     writeResults(file, { ...readResults(file), [pathOf(module)]: result });
   };
   return {

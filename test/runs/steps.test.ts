@@ -1,4 +1,4 @@
-import { readFileSync } from 'node:fs';
+import { appendFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { temporaryFolder } from '../../src/system/testing/fixtures.ts';
@@ -10,6 +10,7 @@ test('a run goes on after a failure, and its continuation repeats only what has 
     name,
     command: ['sh', '-c', `echo ${name} $1 >> "$0"; ${check}`, log],
     continueOption: '--continue',
+    reset: () => appendFileSync(log, `reset ${name}\n`),
   });
   const steps = [
     step('bad', 'test -n "$1"'),
@@ -23,7 +24,9 @@ test('a run goes on after a failure, and its continuation repeats only what has 
   );
   expect(exitCodeOf(steps, outcomes)).toBe(1);
   await runSteps(steps, outcomes, () => {});
-  expect(readFileSync(log, 'utf8')).toBe('bad\ngood\nbad --continue\n');
+  expect(readFileSync(log, 'utf8')).toBe(
+    'reset bad\nbad\nreset good\ngood\nreset absent\nbad --continue\nreset absent\n',
+  );
   expect([steps, steps.slice(0, 2)].map((some) => exitCodeOf(some, outcomes))).toEqual([2, 0]);
 });
 

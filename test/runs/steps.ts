@@ -8,6 +8,8 @@ export interface Step {
   command: string[];
   /** Makes the command go on where an earlier attempt has stopped. */
   continueOption?: string;
+  /** Discards what an earlier attempt has left for `continueOption`. The command may fail before it does. */
+  reset?: () => void;
   /** What this machine lacks for the step; null if nothing. */
   whyNot?: () => Promise<string | null>;
 }
@@ -44,9 +46,12 @@ export async function runSteps(
   save: () => void,
   signal?: AbortSignal,
 ): Promise<void> {
-  for (const { name, command, continueOption, whyNot } of steps) {
+  for (const { name, command, continueOption, reset, whyNot } of steps) {
     const before = outcomes[name]?.result;
     if (before === 'passed' || signal?.aborted) continue;
+    const continues =
+      continueOption !== undefined && (before === 'failed' || before === 'interrupted');
+    if (!continues) reset?.();
     const lack = (await whyNot?.()) ?? null;
     outcomes[name] = {
       result: lack === null ? 'interrupted' : 'could not run',
@@ -55,8 +60,6 @@ export async function runSteps(
     };
     save();
     if (lack !== null) continue;
-    const continues =
-      continueOption !== undefined && (before === 'failed' || before === 'interrupted');
     console.log(`\n== ${name}`);
     const outcome = await execute(continues ? [...command, continueOption] : command);
     if (signal?.aborted) return;
