@@ -22,8 +22,9 @@ jobs:
       image: node:26-bookworm
       # The tests make namespaces, cgroups and mounts, and need the loop devices that appear in /dev
       # while they run. --init reaps the processes that they kill. The volume keeps their data off
-      # the container's overlay file system.
-      options: --privileged --init --volume /dev:/dev --volume /tmp
+      # the container's overlay file system. Without the kernel's modules, the tests would not find
+      # XFS and btrfs, and those that need them would be skipped.
+      options: --privileged --init --volume /dev:/dev --volume /tmp --volume /lib/modules:/lib/modules:ro
     steps:
       - uses: actions/checkout@v7
         with:
