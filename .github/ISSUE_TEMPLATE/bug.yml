@@ -30,7 +30,8 @@ body:
       description: >-
         Run this on a host of the cluster soon after the problem, and drag the file here.
         It has the status, the manifest, the recent events and the end of each log, without
-        passwords, keys or the text of queries. The names of hosts, roles, databases and files
-        remain, so **read it before you attach it**. If you can't make or share the file, say so.
+        passwords, keys or the text of queries. Addresses, some messages of your applications, and the
+        names of hosts, roles, databases and files remain, so **read it before you attach it**.
+        If you can't make or share the file, say so.
     validations:
       required: true
