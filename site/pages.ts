@@ -36,7 +36,7 @@ const headingsOf = (markdown: string): string[] =>
   markdown.replaceAll(CODE_BLOCK, '').match(/(?<=^#+ ).*/gm) ?? [];
 
 /** A heading that is repeated gets a number. */
-const anchorsOf = (markdown: string): string[] =>
+export const anchorsOf = (markdown: string): string[] =>
   headingsOf(markdown)
     .map(anchorOf)
     .map((anchor, at, all) => {

@@ -27,8 +27,10 @@ beforeAll(async () => {
   await mustRun('npm', ['run', 'docs'], { cwd: ROOT, env: { ...process.env, NODE_ENV: '' } });
   const port = String(await freePort());
   origin = `http://127.0.0.1:${port}`;
-  const vitepress = join(SITE, 'node_modules/.bin/vitepress');
-  server = startProgram(vitepress, ['preview', '--port', port], { cwd: SITE });
+  // npm would not pass on the signal that ends the server.
+  const { scripts } = JSON.parse(readFileSync(join(SITE, 'package.json'), 'utf8'));
+  const command = `exec node_modules/.bin/${scripts.serve} --port ${port}`;
+  server = startProgram('sh', ['-c', command], { cwd: SITE });
   await vi.waitFor(() => fetch(origin), { timeout: 120_000, interval: 200 });
   browser = await TestBrowser.open();
   page = await browser.visit(origin);
@@ -102,6 +104,26 @@ test('an example can be downloaded from the home page', async () => {
   expect(readFileSync(await download.path())).toEqual(
     readFileSync(join(ROOT, 'examples/three-node.yaml')),
   );
+});
+
+test('the language switch keeps the section', async () => {
+  await open('docs/guide/production.html#6-replace-a-machine');
+  for (const [language, heading] of [
+    ['中文', /^6\. .*机器/],
+    ['English', /^6\. Replace a machine/],
+  ] as const) {
+    await page.locator('.VPNavBarTranslations button').hover();
+    await page.locator('.VPNavBarTranslations').getByRole('link', { name: language }).click();
+    const shown = page.getByRole('heading', { name: heading });
+    await expect.poll(async () => Math.abs((await shown.boundingBox())!.y)).toBeLessThan(200);
+    await shown.getByRole('link').click();
+  }
+});
+
+test('the server listens only on 127.0.0.1', async () => {
+  await expect(fetch(origin.replace('127.0.0.1', '127.0.0.2'))).rejects.toMatchObject({
+    cause: { code: 'ECONNREFUSED' },
+  });
 });
 
 test('what looks like a template stays text', async () => {

@@ -3,14 +3,16 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { defineConfig, type DefaultTheme, type MarkdownRenderer } from 'vitepress';
-import { anchorOf, DOWNLOADS, Manual, type Language } from '../pages.ts';
+import { anchorOf, anchorsOf, DOWNLOADS, Manual, type Language } from '../pages.ts';
 
 const site = fileURLToPath(new URL('..', import.meta.url));
 const manual = new Manual(dirname(site));
 const srcDir = join(site, '.cache/pages');
 
+const files = manual.files();
+
 rmSync(srcDir, { recursive: true, force: true });
-for (const [path, content] of manual.files()) {
+for (const [path, content] of files) {
   mkdirSync(dirname(join(srcDir, path)), { recursive: true });
   writeFileSync(join(srcDir, path), content);
 }
@@ -41,8 +43,26 @@ const STYLE = `@media (max-width: 767px) {
 }`;
 const SENTENCE_BYTES = 60;
 
+/** The language switch keeps the anchor, so each heading also gets that of its translation. */
+function addTranslatedAnchors(md: MarkdownRenderer): void {
+  md.core.ruler.push('translated-anchors', ({ tokens, env, Token }) => {
+    const path = (env as { relativePath?: string }).relativePath ?? '';
+    const translation = files.get(path.startsWith('zh/') ? path.slice('zh/'.length) : `zh/${path}`);
+    const headings = tokens.filter(({ type }) => type === 'heading_open');
+    const own = new Set(headings.map((heading) => heading.attrGet('id')));
+    for (const [at, anchor] of anchorsOf(String(translation ?? '')).entries()) {
+      const heading = headings[at];
+      if (heading === undefined || own.has(anchor)) continue;
+      const alias = new Token('html_inline', '', 0);
+      alias.content = `<span id="${anchor}"></span>`;
+      tokens[tokens.indexOf(heading) + 1]!.children!.unshift(alias);
+    }
+  });
+}
+
 function adapt(md: MarkdownRenderer): void {
   md.disable('emoji');
+  addTranslatedAnchors(md);
   // Vue would evaluate what is between double braces.
   const render = md.render.bind(md);
   md.render = (source, env) => render(source, env).replaceAll('{{', '&#123;&#123;');
