@@ -70,7 +70,12 @@ describe.skipIf(lacking !== null)(
       const network = Object.entries(process.env).filter(([name]) =>
         /SSL|proxy|CA_BUNDLE/i.test(name),
       );
-      cluster = await TestCluster.open({ env: Object.fromEntries(network) });
+      // A PostgreSQL on the PATH, such as one with Citus, would be preferred to the embedded one.
+      const PATH = (process.env['PATH'] ?? '')
+        .split(':')
+        .filter((folder) => !existsSync(join(folder, 'postgres')))
+        .join(':');
+      cluster = await TestCluster.open({ env: { ...Object.fromEntries(network), PATH } });
       const [here] = await list();
       embedded = here!.builds.find(({ source }) => source === 'embedded')!.bin;
       await cluster.up(manifest(null));
