@@ -119,7 +119,8 @@ test('finds a corrupt index and a failing query in the WAL after the backup, wit
     ],
   });
   expect(Math.min(...Object.values(record!.seconds))).toBeGreaterThan(0);
-  expect((await readdir(cluster.home)).sort()).toEqual(['engines', 'test']);
+  // The folder `engines` exists only if the machine has no PostgreSQL 18 of its own.
+  expect((await readdir(cluster.home)).filter((name) => name !== 'engines')).toEqual(['test']);
 });
 
 test('refuses options that make no sense', async () => {
