@@ -16,6 +16,8 @@ import { runProgram } from './support/program.ts';
 import { buildRelease, install, missingRelease } from './support/releases.ts';
 
 const RELEASE_0_4_0 = 'b3f195a2';
+/** That release can't compress with a Node that has a libzstd of its own. */
+const SHARED_NODE = process.env['PGORBIT_SHARED_NODE'];
 
 async function stepsOf(page: string): Promise<string[]> {
   const text = await readFile(join(ROOT, 'docs/reference', page), 'utf8');
@@ -58,6 +60,7 @@ for (const one of CASES) {
   const note =
     (one.isLong && LONG_NOTE) ||
     (absent && ` (skipped: ${absent})`) ||
+    (one.release && one.isPacked && !SHARED_NODE && ' (needs PGORBIT_SHARED_NODE)') ||
     (one.release && missingRelease(one.release)?.replace(/.+/, ' ($&)')) ||
     '';
   test.skipIf(note !== '')(
@@ -125,6 +128,7 @@ async function followRecipe(one: Case): Promise<void> {
   const cluster = await TestCluster.open();
   onTestFinished(() => cluster.destroy());
   if (one.release !== undefined) await install(cluster, await buildRelease(one.release));
+  if (one.release !== undefined && one.isPacked) cluster.node = SHARED_NODE!;
   const variables = await leaveRepository(cluster, one);
   const steps = await stepsOf('without-pgorbit.md');
   const user = await postgresOsUser();
