@@ -2,9 +2,10 @@
  * With the default timeouts, a silence costs a pause, and a primary is ended only when it is being
  * replaced. The group `main` has a rival for its primary, and the group `lone` has none.
  */
-import type { Client } from 'pg';
+import type { Client, DatabaseError } from 'pg';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { runningAgent } from '../src/common/process/pid-file.ts';
+import { CUT_OFF_MS } from '../src/router/login/outage.ts';
 import { activityOf } from '../src/system/activity.ts';
 import { agentDir } from '../src/system/home.ts';
 import { sleep } from '../src/system/lifecycle.ts';
@@ -136,7 +137,13 @@ test('a suspended primary that has been replaced never runs again, and its route
     () => 'acknowledged',
     () => 'ended',
   );
-  const held = routed.query('insert into t values (3) returning inet_server_port()');
+  const insert = 'insert into t values (3) returning inet_server_port()';
+  const held = routed.query(insert).catch((error: DatabaseError) => {
+    // A router that is cut off gives up after 5 s, which is about as long as this failover takes.
+    const seconds = Number(/^None has answered for (\d+) s, /.exec(error.detail ?? '')?.[1]);
+    if (error.code === '57P03' && seconds * 1000 >= CUT_OFF_MS) return null;
+    throw error;
+  });
   resumeOthers();
   const primary = async () =>
     (await cluster.call('GET /v1/status', {}, 'h2')).groups.find(({ name }) => name === 'main')!
@@ -144,8 +151,11 @@ test('a suspended primary that has been replaced never runs again, and its route
   await expect.poll(primary).toBe('n2');
   resumeOwn();
   expect(await late).toBe('ended');
-  expect((await held).rows).toEqual([{ inet_server_port: cluster.firstPort + 21 }]);
   await cluster.waitHealthy();
+  const next = await session('--group', 'main');
+  const { rows } = (await held) ?? (await next.query(insert));
+  expect(rows).toEqual([{ inet_server_port: cluster.firstPort + 21 }]);
+  expect((await next.query('select i from t where i > 1')).rows).toEqual([{ i: 3 }]);
   const said = (await cluster.events()).map(({ message }) => message).join('\n');
   expect(said).toContain('stopped n1 at once: it is not the primary of term 2');
   expect(said).not.toContain('crashed');
