@@ -70,10 +70,13 @@ describe.skipIf(lacking !== null)(
       const network = Object.entries(process.env).filter(([name]) =>
         /SSL|proxy|CA_BUNDLE/i.test(name),
       );
-      // A PostgreSQL on the PATH, such as one with Citus, would be preferred to the embedded one.
+      // A PostgreSQL 18 on the PATH, such as one with Citus, would be preferred to the embedded one.
       const PATH = (process.env['PATH'] ?? '')
         .split(':')
-        .filter((folder) => !existsSync(join(folder, 'postgres')))
+        .filter(
+          (folder) =>
+            !/\) 18/.test(String(spawnSync(join(folder, 'postgres'), ['--version']).stdout)),
+        )
         .join(':');
       cluster = await TestCluster.open({ env: { ...Object.fromEntries(network), PATH } });
       const [here] = await list();
