@@ -66,6 +66,8 @@ step('`doctor` warns of a pool with one copy, and `volume du` measures in Ceph',
 step('`switchover` moves the image with its slots, and fences the old client', async () => {
   const { address } = await clientOf(cluster, 'n1');
   const reader = (await cluster.member('n3')).pid;
+  // A person's file at the top of the image is no obstacle.
+  await writeFile(join((await ask('show data_directory'))!, '../../dump.sql'), '');
   await cluster.must('switchover', '--to', 'n2');
   await healthy(cluster);
   expect(await blocklistOf(ceph)).toMatchObject({ [address]: 10 });

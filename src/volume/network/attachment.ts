@@ -243,8 +243,7 @@ export async function mountAttachment({
       throw new PgorbitError('volume-failed', `the image can't be mounted (${said.trim()})`, {
         hint: '`dmesg` on this host says why',
       });
-    await checkImageContent(top, isUsed);
-    for (const name of (await readdir(top)).filter(isUsed))
+    for (const name of await checkImageContent(top, isUsed))
       await adaptOwner(join(top, name, 'data'), user);
   } catch (error) {
     // A device that its client has given up is empty, and so is read without an error.

@@ -9,14 +9,21 @@ import { lstat, readdir } from '../../system/paths/fs.ts';
 import { isRootsOwn } from '../../system/paths/trust.ts';
 
 /**
- * @param top the mount point, whose folders are members' folders
- * @param isUsed selects among those
+ * What pgorbit opens at the top of an image: the member's folder, its other versions with their
+ * leftovers, and the counter on Ceph. Anything else there is a person's, and must not cause an outage.
+ */
+const OWN_NAME = /^(?:\.?member(?:\..+)?|counter)$/s;
+
+/**
+ * @param top the mount point
+ * @param isUsed selects among pgorbit's folders there
+ * @returns the names of the folders that it has checked
  * @throws `unsafe`
  */
 export async function checkImageContent(
   top: string,
   isUsed = (_name: string): boolean => true,
-): Promise<void> {
+): Promise<string[]> {
   const refuse = (path: string, what: string): never => {
     throw new PgorbitError(
       'unsafe',
@@ -37,8 +44,11 @@ export async function checkImageContent(
       return;
     }
     if (depth < 2 && !isRootsOwn(found)) refuse(path, 'can be changed by others than root');
-    for (const name of isData ? [] : await readdir(path))
-      if (depth > 0 || isUsed(name)) await check(join(path, name), depth + 1);
+    if (depth === 0 || isData) return;
+    for (const name of await readdir(path)) await check(join(path, name), depth + 1);
   };
   await check(top, 0);
+  const names = (await readdir(top)).filter((name) => OWN_NAME.test(name) && isUsed(name));
+  for (const name of names) await check(join(top, name), 1);
+  return names;
 }
