@@ -212,4 +212,26 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     expect(said).toContain('`--at latest` also restores the commits up to');
     await audit(at, []);
   });
+
+  test("the range ends as soon as `backup verify` has found a gap in a datanode's archive", async () => {
+    const near = join(cluster.folder, 'backups');
+    const wal = join(
+      near,
+      (await readdir(near)).find((name) => name.includes('-dn1-'))!,
+      'wal',
+    );
+    const switchWal = async () => {
+      const sql = "select pg_walfile_name(pg_logical_emit_message(true, 'x', '')), pg_switch_wal()";
+      const { results } = await cluster.must<any>('sql', '--group', 'dn1', '-c', sql);
+      await expect.poll(() => readdir(wal), WAIT).toContain(results[0].rows[0][0]);
+      return results[0].rows[0][0] as string;
+    };
+    const [, lost] = [await switchWal(), await switchWal(), await switchWal()];
+    const before = Date.now();
+    await rm(join(wal, lost));
+    expect(await cluster.cli('backup', 'verify', '--repo', near)).toMatchObject({ code: 3 });
+    // By itself, the repository is read again only after an hour. A new backup begins a new range.
+    const from = async () => Date.parse((await marks())?.from ?? '') || 0;
+    await expect.poll(from, WAIT).toBeGreaterThan(before);
+  });
 });

@@ -100,8 +100,12 @@ export function choiceOf(
   return all[0] ? { repo: all[0].to, keyFile: all[0].keyFile } : {};
 }
 
-/** The hosts that archive a group, according to the status. */
+/** The groups whose backups need the archive of this one: itself, and the gtm of a datanode. */
+export const dependentGroups = (groups: readonly GroupStatus[], name: string): GroupStatus[] =>
+  groups.filter((one) => one.name === name || one.sharding?.datanodes.includes(name));
+
+/** The hosts that archive those groups, according to the status. */
 export function archivingHosts(groups: readonly GroupStatus[], name: string): string[] {
-  const group = groups.find((one) => one.name === name);
-  return [...new Set(archivesOf(group).flatMap(({ host }) => host ?? []))];
+  const archives = dependentGroups(groups, name).flatMap((group) => archivesOf(group));
+  return [...new Set(archives.flatMap(({ host }) => host ?? []))];
 }

@@ -5,6 +5,7 @@ import {
   archiverId,
   archiversOf,
   archivingHosts,
+  dependentGroups,
   repositoryAt,
 } from '../../contract/repositories.ts';
 import type { Lifecycle } from '../../system/lifecycle.ts';
@@ -17,24 +18,32 @@ import type { Services } from './services.ts';
 const WAIT_MS = 5_000;
 const POLL_MS = 100;
 
-/** Reads the group's repositories that this host archives to, and waits until the status agrees. */
+/** Reads the repositories that this host archives to and that the gap concerns, and waits until the status agrees. */
 export async function lookAgain(
-  agent: Needs<'view' | 'call'> & { services: Pick<Services, 'backups'> },
-  { group, systemIdentifier, segment }: Omit<Gap, 'cluster'>,
+  agent: Needs<'view' | 'call' | 'lastStatus'> & { services: Pick<Services, 'backups'> },
+  { group: owner, systemIdentifier, segment }: Omit<Gap, 'cluster'>,
   context: CallContext,
 ): Promise<void> {
-  const record = agent.view.groups.get(group)?.record;
-  if (record?.systemIdentifier !== systemIdentifier) return;
+  const recordOf = (group: string) => agent.view.groups.get(group)?.record;
+  if (recordOf(owner)?.systemIdentifier !== systemIdentifier) return;
+  const dependent = dependentGroups(agent.lastStatus()?.groups ?? [], owner);
+  const repositories = [...new Set([owner, ...dependent.map(({ name }) => name)])].flatMap(
+    (group) => {
+      const record = recordOf(group);
+      return record ? archiversOf(record).map(({ to }, index) => ({ group, to, index })) : [];
+    },
+  );
   await Promise.all(
-    archiversOf(record).map(async ({ to }, index) => {
+    repositories.map(async ({ group, to, index }) => {
       const runner = agent.services.backups.runner(archiverId(group, index));
       const hasLooked = runner?.lookAgain(segment);
       const isShown = async (): Promise<boolean> => {
         const { groups } = await agent.call('GET /v1/status', {}, context);
         const groupStatus = groups.find(({ name }) => name === group);
+        const [shown, found] = [repositoryAt(groupStatus, to)?.backups, runner?.report()];
         return (
-          repositoryAt(groupStatus, to)?.backups?.restorableFrom ===
-          runner?.report()?.restorableFrom
+          shown?.restorableFrom === found?.restorableFrom &&
+          shown?.marks?.from === found?.marks?.from
         );
       };
       if (hasLooked) await until(async () => hasLooked() && isShown(), WAIT_MS, POLL_MS);

@@ -266,10 +266,12 @@ export class Scheduler {
   }
 
   async #continuedAmong(gtm: SystemFolder, usable: readonly BackupInfo[]): Promise<BackupInfo[]> {
-    const { cluster, datanodes } = this.#orders();
+    const { cluster, datanodes, suspects } = this.#orders();
     const folders = datanodes.flatMap(({ name, systemIdentifier: id }) =>
       id === null ? [] : SystemFolder.of(gtm.store, cluster, name, id),
     );
+    // A suspected segment is known only by its name, and may be that of a datanode.
+    for (const folder of folders) await reviewDamagedSegments(folder, suspects);
     return folders.length < datanodes.length ? [] : continuedAmong(gtm, usable, folders);
   }
 

@@ -22,7 +22,7 @@ type Obstacle = 'backup' | 'wal' | 'lost';
 
 const OBSTACLES: Record<Obstacle, string> = {
   backup: 'has no backup from before it',
-  wal: 'has not archived all its WAL up to there',
+  wal: 'has not archived all its WAL up to there, or its archive has a gap',
   lost: 'has lost it in a failover',
 };
 
