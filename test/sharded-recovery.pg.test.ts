@@ -222,9 +222,16 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     );
     const switchWal = async () => {
       const sql = "select pg_walfile_name(pg_logical_emit_message(true, 'x', '')), pg_switch_wal()";
-      const { results } = await cluster.must<any>('sql', '--group', 'dn1', '-c', sql);
-      await expect.poll(() => readdir(wal), WAIT).toContain(results[0].rows[0][0]);
-      return results[0].rows[0][0] as string;
+      const { results } = await cluster.must<{ results: { rows: string[][] }[] }>(
+        'sql',
+        '--group',
+        'dn1',
+        '-c',
+        sql,
+      );
+      const segment = results[0]!.rows[0]![0]!;
+      await expect.poll(() => readdir(wal), WAIT).toContain(segment);
+      return segment;
     };
     const [, lost] = [await switchWal(), await switchWal(), await switchWal()];
     const before = Date.now();

@@ -13,8 +13,6 @@ export async function upInVain(cluster: TestCluster, check: () => Promise<void>)
     const { stderr } = await up.stop('SIGINT');
     throw new Error(`${String(error)}\n\`up\` has printed:\n${stderr}`, { cause: error });
   }
-  const { code, stderr } = await up.stop('SIGINT');
-  expect(code, stderr).not.toBe(0);
-  const again = await cluster.cli('up', '--timeout', '5s');
-  expect(again.code, again.stderr).not.toBe(0);
+  expect(await up.stop('SIGINT')).not.toMatchObject({ code: 0 });
+  expect(await cluster.cli('up', '--timeout', '5s')).not.toMatchObject({ code: 0 });
 }
