@@ -2,10 +2,9 @@
  * With the default timeouts, a silence costs a pause, and a primary is ended only when it is being
  * replaced. The group `main` has a rival for its primary, and the group `lone` has none.
  */
-import type { Client, DatabaseError } from 'pg';
+import type { Client } from 'pg';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { runningAgent } from '../src/common/process/pid-file.ts';
-import { CUT_OFF_MS } from '../src/router/login/outage.ts';
 import { activityOf } from '../src/system/activity.ts';
 import { agentDir } from '../src/system/home.ts';
 import { sleep } from '../src/system/lifecycle.ts';
@@ -137,26 +136,41 @@ test('a suspended primary that has been replaced never runs again, and its route
     () => 'acknowledged',
     () => 'ended',
   );
-  const insert = 'insert into t values (3) returning inet_server_port()';
-  const held = routed.query(insert).catch((error: DatabaseError) => {
-    // A router that is cut off gives up after 5 s, which is about as long as this failover takes.
-    const seconds = Number(/^None has answered for (\d+) s, /.exec(error.detail ?? '')?.[1]);
-    if (error.code === '57P03' && seconds * 1000 >= CUT_OFF_MS) return null;
-    throw error;
-  });
+  const refused = routed.query('insert into t values (3)').catch((error) => error);
   resumeOthers();
   const primary = async () =>
     (await cluster.call('GET /v1/status', {}, 'h2')).groups.find(({ name }) => name === 'main')!
       .primary;
   await expect.poll(primary).toBe('n2');
+  // Without its agent, the router can't hear of the new primary.
+  expect(await refused).toMatchObject({
+    code: '57P03',
+    detail: expect.stringContaining("this host's agent is down or cut off"),
+  });
   resumeOwn();
   expect(await late).toBe('ended');
   await cluster.waitHealthy();
   const next = await session('--group', 'main');
-  const { rows } = (await held) ?? (await next.query(insert));
-  expect(rows).toEqual([{ inet_server_port: cluster.firstPort + 21 }]);
-  expect((await next.query('select i from t where i > 1')).rows).toEqual([{ i: 3 }]);
+  expect((await next.query('select inet_server_port(), max(i) from t')).rows).toEqual([
+    { inet_server_port: cluster.firstPort + 21, max: 1 },
+  ]);
   const said = (await cluster.events()).map(({ message }) => message).join('\n');
   expect(said).toContain('stopped n1 at once: it is not the primary of term 2');
   expect(said).not.toContain('crashed');
+});
+
+test('a statement that waits for a suspended primary runs once, on its successor', async () => {
+  await cluster.must('switchover', '--group', 'main', '--to', 'n1');
+  await cluster.waitHealthy();
+  const pid = await primaryPid();
+  const routed = await session('--group', 'main');
+  const resume = await pause('h2', 'h3');
+  await expect.poll(() => statesOf(pid)).toEqual(['stopped']);
+  await sleep(1_000);
+  const held = routed.query('insert into t values (4) returning inet_server_port()');
+  // The agent of h1 goes on, so its router is informed throughout the failover.
+  signal(withDescendants([pid]), 'SIGKILL');
+  resume();
+  expect((await held).rows).toEqual([{ inet_server_port: cluster.firstPort + 21 }]);
+  expect((await routed.query('select i from t where i > 1')).rows).toEqual([{ i: 4 }]);
 });
