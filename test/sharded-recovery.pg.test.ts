@@ -2,7 +2,7 @@
  * A sharded cluster is restored to times at which it had transfers, DDL, failovers and a new datanode.
  * RESTORES=N sets the number of random times.
  */
-import { rm, writeFile, readdir, readFile } from 'node:fs/promises';
+import { rm, truncate, writeFile, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFailed, onTestFinished, test } from 'vitest';
 import { describeEngines } from '../src/sharding/testing/engines.ts';
@@ -213,7 +213,10 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await audit(at, []);
   });
 
-  test("the range ends as soon as `backup verify` has found a gap in a datanode's archive", async () => {
+  test.for([
+    ['missing', rm],
+    ['empty', truncate],
+  ] as const)("the range ends once a datanode's segment is found %s", async ([, damage]) => {
     const near = join(cluster.folder, 'backups');
     const wal = join(
       near,
@@ -235,9 +238,9 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     };
     const [, lost] = [await switchWal(), await switchWal(), await switchWal()];
     const before = Date.now();
-    await rm(join(wal, lost));
+    await damage(join(wal, lost));
     expect(await cluster.cli('backup', 'verify', '--repo', near)).toMatchObject({ code: 3 });
-    // By itself, the repository is read again only after an hour. A new backup begins a new range.
+    // The agent's own next reading would come too late for this. A new backup begins a new range.
     const from = async () => Date.parse((await marks())?.from ?? '') || 0;
     await expect.poll(from, WAIT).toBeGreaterThan(before);
   });
