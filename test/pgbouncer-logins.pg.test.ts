@@ -27,6 +27,8 @@ const USUAL_DELAY_MS = 2_000;
 const DELAY_MS = Number(process.env['DELAY'] ?? 12) * 1000;
 /** Less than `wait`, after which every client is refused. */
 const ANSWER_MS = 60_000;
+/** PgBouncer has accepted the client, but the pool's last login to the server has failed. */
+const EARLIER_FAILURE = 'server login has been failing';
 const PORTS = { server: 1, router: 2, pgbouncer: 5 };
 const POOLERS = ['router', 'pgbouncer'] as const;
 /** No change concerns the role `steady` or these databases. */
@@ -142,11 +144,13 @@ async function expectAgreement(changedAt: number) {
   expect([...expected.values()], "the server's answers").not.toContain('no answer');
 
   async function differences(entrance: Entrance, login: Login): Promise<string[]> {
-    const isLast = performance.now() >= changedAt + DELAY_MS;
+    const elapsedMs = performance.now() - changedAt;
     const { got, why = '' } = await attempt(entrance, login);
     if (got === expected.get(login) || (got === 'a refusal' && mayRefuse(entrance, login)))
       return [];
-    if (isLast || got === 'no answer')
+    // The next client is refused however late it comes, and so are all until a new login has succeeded.
+    const limitMs = DELAY_MS + (why.includes(EARLIER_FAILURE) ? ANSWER_MS : 0);
+    if (elapsedMs >= limitMs || got === 'no answer')
       return [`${entrance}, ${JSON.stringify(login)}: ${got}, not ${expected.get(login)}. ${why}`];
     await sleep(500);
     return differences(entrance, login);
