@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFailed, onTestFinished, test } from 'vitest';
 import { describeEngines } from '../src/sharding/testing/engines.ts';
 import { sleep } from '../src/system/lifecycle.ts';
+import { WITH_LONG } from '../src/system/testing/long-tests.ts';
 import { SEED, seeded } from '../src/system/testing/random.ts';
 import { TestCluster } from './support/cluster.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
@@ -53,6 +54,17 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     (await cluster.call('GET /v1/status', {})).groups.find((one) => one.name === name)!;
   const marks = async (repository = 0) =>
     (await groupOf('gtm')).repositories?.[repository]?.backups?.marks;
+  /** The backups of all groups take minutes on a slow machine, so only their standstill ends the wait. */
+  const untilRangeBegins = async (after: number, repository = 0) => {
+    const state = async () => {
+      const { backups } = (await groupOf('gtm')).repositories?.[repository] ?? {};
+      return (
+        Date.parse(backups?.marks?.from ?? '') > after || JSON.stringify(backups?.running ?? null)
+      );
+    };
+    for (let seen = await state(); seen !== true; seen = await state())
+      await expect.poll(state, WAIT).not.toBe(seen);
+  };
   const untilRestorable = async (time = Date.now()) => {
     const until = async (repository: number) => {
       const { from = null, until: end = null } = (await marks(repository)) ?? {};
@@ -78,10 +90,7 @@ describeEngines([EMBEDDED_18], (engine, version) => {
   beforeAll(async () => {
     cluster = await TestCluster.open();
   });
-  afterAll(async () => {
-    await load?.stop();
-    await cluster?.destroy();
-  });
+  afterAll(() => cluster?.destroy());
 
   test('moments are marked, and a new datanode gets a backup', { timeout: 900_000 }, async () => {
     onTestFailed(async () => console.log(await cluster.story()));
@@ -91,6 +100,8 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     const numbered = BANK.map((one) => one.replace('payee int, id int', '$&, n bigserial'));
     await runAt(uri, ...numbered);
     load = new Transfers(uris, 100);
+    onTestFinished(() => load!.stop());
+    for (const repository of [0, 1]) await untilRangeBegins(0, repository);
     await untilRestorable();
     first = Date.now();
     // The range begins with a mark, and ends before the first transfer that its last mark lacks.
@@ -116,14 +127,14 @@ describeEngines([EMBEDDED_18], (engine, version) => {
         await expect.poll(async () => (await groupOf(name)).term, WAIT).toBe(2);
       });
     await sleep(GRACE_MS);
-    for (const isAgain of [false, true]) {
+    for (const isAgain of WITH_LONG ? [false, true] : [false]) {
       if (isAgain) await cluster.must('remove', 'dn3', '--yes');
-      const { from: oldest } = (await marks())!;
+      const before = Date.now();
       await withGap(async () => {
         await cluster.must('add', 'datanode', '--name', 'dn3');
         await cluster.must('rebalance');
         // A backup begins by itself. That of a former datanode of the same name does not count.
-        await expect.poll(async () => ((await marks())?.from ?? '') > oldest!, WAIT).toBe(true);
+        for (const one of [0, 1]) await untilRangeBegins(before, one);
       });
     }
     await load.progress();
@@ -241,7 +252,6 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await damage(join(wal, lost));
     expect(await cluster.cli('backup', 'verify', '--repo', near)).toMatchObject({ code: 3 });
     // The agent's own next reading would come too late for this. A new backup begins a new range.
-    const from = async () => Date.parse((await marks())?.from ?? '') || 0;
-    await expect.poll(from, WAIT).toBeGreaterThan(before);
+    await untilRangeBegins(before);
   });
 });

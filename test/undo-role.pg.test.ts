@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import type { MistakeList } from '../src/model/mistake.ts';
+import { sleep } from '../src/system/lifecycle.ts';
 import { parseLsn } from '../src/system/lsn.ts';
 import { childrenOf, commandOf, sendSignal } from '../src/system/proc.ts';
 import { askMember, targetsIn } from './support/ask.ts';
@@ -40,7 +41,10 @@ groups:
 
   const merging = cluster.start(['undo', id, '--merge', '--yes']);
   const sleeper = "select usename from pg_stat_activity where wait_event = 'PgSleep'";
-  await expect.poll(() => ask(sleeper)).toMatch(/^pgorbit_undo_/);
+  // A whole restore comes first, so the wait has no limit but that of the command.
+  while (merging.child.exitCode === null && !merging.child.killed && !(await ask(sleeper)))
+    await sleep(200);
+  expect((await ask(sleeper)) ?? (await merging.ended).stderr).toMatch(/^pgorbit_undo_/);
   const [server] = await targetsIn(cluster);
   const stranger = { ...server!, user: (await ask(sleeper))! };
   await expect(connectTo({ ...stranger, port: firstPort + 20 })).rejects.toThrow(
