@@ -19,6 +19,7 @@ describe.skipIf(!isRoot())(`an image of another host${isRoot() ? '' : ' (needs r
     'true',
     'ln -s /elsewhere member/data/link',
     ': >dump.sql',
+    ': >member.tar',
     'mkdir dumps && chown 26 dumps',
     'ln -s /elsewhere members',
   ])('is used after `%s`', (change) => expect(check(change)).resolves.toEqual(['member']));
@@ -30,6 +31,8 @@ describe.skipIf(!isRoot())(`an image of another host${isRoot() ? '' : ' (needs r
     'rmdir member/data && ln -s /elsewhere member/data',
     'ln -s /elsewhere member.aside-1',
     'ln -s /elsewhere .member.pgorbit-gone',
+    'ln -s /elsewhere member.drill',
+    'ln -s /elsewhere .member.drill.pgorbit-new',
     'ln -s /elsewhere counter',
     'chown 26 member',
     'chmod 777 .',

@@ -12,7 +12,7 @@ import { isRootsOwn } from '../../system/paths/trust.ts';
  * What pgorbit opens at the top of an image: the member's folder, its other versions with their
  * leftovers, and the counter on Ceph. Anything else there is a person's, and must not cause an outage.
  */
-const OWN_NAME = /^(?:\.?member(?:\..+)?|counter)$/s;
+const OWN_NAME = /^(?:\.?member(?:\.aside-.*|\.drill)?(?:\.pgorbit-.*)?|counter)$/s;
 
 /**
  * @param top the mount point
