@@ -29,6 +29,8 @@ const DELAY_MS = Number(process.env['DELAY'] ?? 12) * 1000;
 const ANSWER_MS = 60_000;
 /** PgBouncer has accepted the client, but the pool's last login to the server has failed. */
 const EARLIER_FAILURE = 'server login has been failing';
+/** That refusal starts a new login, however late it comes, and lasts until this one has succeeded. */
+const RETRIES = 10;
 const PORTS = { server: 1, router: 2, pgbouncer: 5 };
 const POOLERS = ['router', 'pgbouncer'] as const;
 /** No change concerns the role `steady` or these databases. */
@@ -143,17 +145,16 @@ async function expectAgreement(changedAt: number) {
   for (const login of logins) expected.set(login, (await attempt('server', login)).got);
   expect([...expected.values()], "the server's answers").not.toContain('no answer');
 
-  async function differences(entrance: Entrance, login: Login): Promise<string[]> {
-    const elapsedMs = performance.now() - changedAt;
+  async function differences(entrance: Entrance, login: Login, retries = 0): Promise<string[]> {
+    const isLate = performance.now() >= changedAt + DELAY_MS;
     const { got, why = '' } = await attempt(entrance, login);
     if (got === expected.get(login) || (got === 'a refusal' && mayRefuse(entrance, login)))
       return [];
-    // The next client is refused however late it comes, and so are all until a new login has succeeded.
-    const limitMs = DELAY_MS + (why.includes(EARLIER_FAILURE) ? ANSWER_MS : 0);
-    if (elapsedMs >= limitMs || got === 'no answer')
+    const mayRetry = !isLate || (why.includes(EARLIER_FAILURE) && retries < RETRIES);
+    if (!mayRetry || got === 'no answer')
       return [`${entrance}, ${JSON.stringify(login)}: ${got}, not ${expected.get(login)}. ${why}`];
     await sleep(500);
-    return differences(entrance, login);
+    return differences(entrance, login, retries + Number(isLate));
   }
   await sleep(changedAt + USUAL_DELAY_MS - performance.now());
   const found = POOLERS.flatMap((entrance) => logins.map((login) => differences(entrance, login)));

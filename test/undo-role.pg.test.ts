@@ -42,7 +42,7 @@ groups:
   const merging = cluster.start(['undo', id, '--merge', '--yes']);
   const sleeper = "select usename from pg_stat_activity where wait_event = 'PgSleep'";
   // A whole restore comes first, so the wait has no limit but that of the command.
-  while (merging.child.exitCode === null && !merging.child.killed && !(await ask(sleeper)))
+  while ((merging.child.exitCode ?? merging.child.signalCode) === null && !(await ask(sleeper)))
     await sleep(200);
   expect((await ask(sleeper)) ?? (await merging.ended).stderr).toMatch(/^pgorbit_undo_/);
   const [server] = await targetsIn(cluster);
