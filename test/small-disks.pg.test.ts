@@ -7,6 +7,7 @@ import { existsSync, mkdirSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import type { MistakeList } from '../src/model/mistake.ts';
+import { listMounts } from '../src/system/mounts.ts';
 import { isRoot } from '../src/system/paths/trust.ts';
 import { SEED, seeded } from '../src/system/testing/random.ts';
 import { cleanUpWith } from './support/cleanup.ts';
@@ -36,7 +37,12 @@ class SmallDisk {
   static async at(path: string, owner: TestCluster): Promise<SmallDisk> {
     mkdirSync(path, { recursive: true });
     await mustRun('mount', ['-t', 'tmpfs', '-o', `size=${PLENTY}m,mode=755`, 'tmpfs', path]);
-    const unmount = cleanUpWith(async () => void (await mustRun('umount', ['-l', path])));
+    const { device } = (await listMounts()).findLast(({ mountPoint }) => mountPoint === path)!;
+    // `destroy` comes too late to find the bind mounts of a cluster whose home is on this disk.
+    const unmount = cleanUpWith(async () => {
+      for (const mount of (await listMounts()).toReversed())
+        if (mount.device === device) await mustRun('umount', ['-l', mount.mountPoint]);
+    });
     onTestFinished(async () => {
       await owner.cli('down');
       await unmount();
