@@ -2,9 +2,10 @@
  * A sharded cluster is restored to times at which it had transfers, DDL, failovers and a new datanode.
  * RESTORES=N sets the number of random times.
  */
-import { rm, truncate, writeFile, readdir, readFile } from 'node:fs/promises';
+import { rm, symlink, truncate, writeFile, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFailed, onTestFinished, test } from 'vitest';
+import { FolderStore } from '../src/backup/folder-store.ts';
 import { describeEngines } from '../src/sharding/testing/engines.ts';
 import { sleep } from '../src/system/lifecycle.ts';
 import { WITH_LONG } from '../src/system/testing/long-tests.ts';
@@ -100,7 +101,7 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     const numbered = BANK.map((one) => one.replace('payee int, id int', '$&, n bigserial'));
     await runAt(uri, ...numbered);
     load = new Transfers(uris, 100);
-    onTestFinished(() => load!.stop());
+    onTestFinished(() => void load!.stop());
     for (const repository of [0, 1]) await untilRangeBegins(0, repository);
     await untilRestorable();
     first = Date.now();
@@ -133,6 +134,8 @@ describeEngines([EMBEDDED_18], (engine, version) => {
       await withGap(async () => {
         await cluster.must('add', 'datanode', '--name', 'dn3');
         await cluster.must('rebalance');
+        const { reasons = [] } = await groupOf('gtm');
+        expect(JSON.stringify(reasons)).not.toContain('no backup can be restored');
         // A backup begins by itself. That of a former datanode of the same name does not count.
         for (const one of [0, 1]) await untilRangeBegins(before, one);
       });
@@ -224,10 +227,18 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await audit(at, []);
   });
 
-  test.for([
+  /** A dangling link lets the records of damage be listed, but not written, as on a full disk. */
+  const truncateUnrecorded = async (segment: string) => {
+    const records = join(segment, '../../damaged');
+    await rm(records, { recursive: true, force: true });
+    await symlink('nowhere/damaged', records);
+    await truncate(segment);
+  };
+  const damages: [string, (segment: string) => Promise<void>][] = [
     ['missing', rm],
-    ['empty', truncate],
-  ] as const)("the range ends once a datanode's segment is found %s", async ([, damage]) => {
+    ['empty, even if that cannot be recorded', truncateUnrecorded],
+  ];
+  test.for(damages)("the range ends once a datanode's segment is found %s", async ([, damage]) => {
     const near = join(cluster.folder, 'backups');
     const wal = join(
       near,
@@ -248,10 +259,25 @@ describeEngines([EMBEDDED_18], (engine, version) => {
       return segment;
     };
     const [, lost] = [await switchWal(), await switchWal(), await switchWal()];
+    // This keeps the next backup from beginning.
+    const gtm = (await readdir(near)).find((name) => name.includes('-gtm-'))!;
+    const held = await new FolderStore(near).lock(`${gtm}/schedule.lock`, 'a test');
     const before = Date.now();
     await damage(join(wal, lost));
     expect(await cluster.cli('backup', 'verify', '--repo', near)).toMatchObject({ code: 3 });
-    // The agent's own next reading would come too late for this. A new backup begins a new range.
+    // The agent's own next reading would come too late for this.
+    await expect
+      .poll(() => groupOf('gtm'), WAIT)
+      .toMatchObject({
+        state: 'degraded',
+        repositories: [
+          { restorable: false, backups: { restorableFrom: null, marks: { from: null } } },
+          { restorable: true },
+        ],
+      });
+    await held.release();
     await untilRangeBegins(before);
+    const from = async () => Date.parse((await groupOf('gtm')).backups?.restorableFrom ?? '');
+    await expect.poll(from).toBeGreaterThan(before);
   });
 });

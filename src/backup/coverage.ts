@@ -12,8 +12,9 @@ import {
   readHorizon,
   readTimelines,
 } from './holdings.ts';
-import { readDamagedSegments } from './damaged-wal.ts';
+import { readDamagedSegments, reviewDamagedSegments } from './damaged-wal.ts';
 import { ifDamaged } from './info.ts';
+import { firstMarkAfter } from './marks.ts';
 import { contains, usableAmong } from './prune.ts';
 import type { SystemFolder } from './repository.ts';
 import { chainOf } from './verify.ts';
@@ -50,23 +51,40 @@ export async function readCoverage(
   };
 }
 
+export interface Continuation {
+  /** The backups whose parts lead to the present in the gtm and in all datanodes, from old to new. */
+  continued: BackupInfo[];
+  /** Whether none can do so yet, because none was taken of all these datanodes since marks have begun. */
+  awaitsBackup: boolean;
+}
+
 /**
- * The backups of a sharded cluster whose parts lead to the present in the gtm and in all these datanodes.
+ * Judges the backups of a sharded cluster that has marks.
  * @param usable from readCoverage()
  * @param datanodes their present folders, which differ from those of former datanodes of the same names
+ * @param suspects segments that may be damaged. They are known only by name, so each group's are read.
  */
-export async function continuedAmong(
+export async function readContinuation(
   gtm: SystemFolder,
   usable: readonly BackupInfo[],
   datanodes: readonly SystemFolder[],
-): Promise<BackupInfo[]> {
-  let continued = [...usable];
+  suspects: readonly string[],
+): Promise<Continuation> {
+  const within = (infos: BackupInfo[], parts: BackupInfo[]): BackupInfo[] => {
+    const points = new Set(parts.map(({ sharded }) => sharded?.point));
+    return infos.filter(({ sharded }) => points.has(sharded!.point));
+  };
+  let [whole, continued] = [[...usable], [...usable]];
   for (const folder of [gtm, ...datanodes]) {
-    const { current } = await readCoverage(folder, false);
-    const points = new Set(current.map(({ sharded }) => sharded?.point));
-    continued = continued.filter(({ sharded }) => points.has(sharded!.point));
+    const parts = await readCoverage(folder, false, await reviewDamagedSegments(folder, suspects));
+    [whole, continued] = [within(whole, parts.usable), within(continued, parts.current)];
   }
-  return continued;
+  if (continued.length > 0) return { continued, awaitsBackup: false };
+  const markedSince = (await firstMarkAfter(gtm, 0)) ?? Infinity;
+  return {
+    continued,
+    awaitsBackup: whole.every(({ stoppedAt }) => Date.parse(stoppedAt) < markedSince),
+  };
 }
 
 async function leadingToPresent(

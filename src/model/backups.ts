@@ -51,10 +51,12 @@ export const backupStatus = object({
   /** The time since the last backup ended, rounded down to 5 s. */
   ageMs: numberOrNull,
   /**
-   * Every moment since then can be restored; null if the present can't. For a sharded cluster, the
-   * moment of the oldest backup.
+   * Every moment since then can be restored; null if the present can't. For a sharded cluster without
+   * marks, the moment of the oldest backup.
    */
   restorableFrom: textOrNull,
+  /** Set until a sharded cluster with marks has a backup of all its datanodes. That does not degrade it. */
+  awaitsBackup: optional(boolean),
   /** The times between which a sharded cluster can be restored to its marks. */
   marks: optional(marksStatus),
   /** In the past while that backup is due; null without a schedule. */
@@ -79,7 +81,7 @@ export type BackupStatus = TypeOf<typeof backupStatus>;
 /** What the repository and the schedules say. */
 export type BackupSurvey = Pick<
   BackupStatus,
-  'last' | 'restorableFrom' | 'next' | 'test' | 'nextTest' | 'ofOtherVersions'
+  'last' | 'restorableFrom' | 'awaitsBackup' | 'next' | 'test' | 'nextTest' | 'ofOtherVersions'
 >;
 
 export type BackupTask = 'backup' | 'test' | 'prune' | 'look';

@@ -3,12 +3,18 @@ import { restorability } from './restorable.ts';
 
 const sound = { gap: null, error: null };
 const from = '2026-11-21T10:30:00.000Z';
+const firstMark = '2026-11-21T10:30:04.000Z';
 const last = { label: 'one', kind: 'full', stoppedAt: from, bytes: 1 } as const;
 const backups = { last, restorableFrom: from, errors: [] };
 const error = { code: 'volume-full', message: 'full' } as const;
 
 test.for([
   [[sound], backups, { restorable: true, from }],
+  [
+    [sound],
+    { ...backups, marks: { from: firstMark, until: null, problem: null } },
+    { restorable: true, from: firstMark },
+  ],
   [[null], undefined, { restorable: false, why: 'no-archive' }],
   [
     [sound],

@@ -15,7 +15,7 @@ export type Restorability =
  */
 export function restorability(
   archives: readonly ({ gap: object | null; error: object | null } | null)[],
-  backups: Pick<BackupStatus, 'last' | 'restorableFrom' | 'errors'> | undefined,
+  backups: Pick<BackupStatus, 'last' | 'restorableFrom' | 'marks' | 'errors'> | undefined,
 ): Restorability {
   if (archives.includes(null)) return { restorable: false, why: 'no-archive' };
   if (archives.some((one) => one!.gap !== null)) return { restorable: false, why: 'gap' };
@@ -26,5 +26,5 @@ export function restorability(
   if (backups?.restorableFrom === null) return { restorable: false, why: 'cut-off' };
   if (isFailing) return { restorable: false, why: 'not-archiving' };
   if (backups === undefined) return { restorable: null, why: 'unread' };
-  return { restorable: true, from: backups.restorableFrom! };
+  return { restorable: true, from: backups.marks?.from ?? backups.restorableFrom! };
 }

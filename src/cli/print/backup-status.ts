@@ -64,6 +64,7 @@ export function renderSchedule(
         : 'none yet'
       : `the last ended ${formatAge(ageMs ?? 0)} ago (${last.label}, ${formatBytes(last.bytes)})`,
     verdict.restorable === true &&
+      status.marks?.from == null &&
       `${sharding === undefined ? 'restorable from' : 'the oldest is of'} ${formatTime(verdict.from)}`,
     verdict.restorable === false &&
       (last !== null

@@ -122,3 +122,9 @@ it('marks that have stopped degrade a sharded cluster, unless it has never had a
   ]);
   expect([troubles('2026-11-01T00:00:00Z', null), troubles(null, 'no archive')]).toEqual([[], []]);
 });
+
+it('a sharded cluster is degraded by a gap, but not by a datanode that awaits its first backup', () => {
+  const status = { last: {}, restorableFrom: null, errors: [] } as unknown as BackupStatus;
+  expect(backupTroubles(status)).toEqual([expect.stringContaining('no backup can be restored')]);
+  expect(backupTroubles({ ...status, awaitsBackup: true })).toEqual([]);
+});

@@ -124,7 +124,7 @@ export function backupTroubles(status: BackupStatus | undefined): string[] {
     ...(status.overdue
       ? [`the backup of ${status.next?.at} is overdue${cause === undefined ? '' : `: ${cause}`}`]
       : []),
-    ...(status.last !== null && status.restorableFrom === null
+    ...(status.last !== null && status.restorableFrom === null && status.awaitsBackup !== true
       ? ['no backup can be restored to the present: see `pgorbit backup verify`']
       : []),
     // Without `from`, the cluster has not been set up for marks, or awaits its backup.

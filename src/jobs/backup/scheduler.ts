@@ -4,7 +4,12 @@
  * failure, and after each backup or test restore, so that their memory is released.
  */
 import type { ScheduleNews, ScheduleOrders } from './messages.ts';
-import { continuedAmong, readCoverage, type Coverage } from '../../backup/coverage.ts';
+import {
+  readContinuation,
+  readCoverage,
+  type Continuation,
+  type Coverage,
+} from '../../backup/coverage.ts';
 import { reviewDamagedSegments } from '../../backup/damaged-wal.ts';
 import { ifDamaged } from '../../backup/info.ts';
 import { firstMarkAfter } from '../../backup/marks.ts';
@@ -64,8 +69,8 @@ export class Scheduler {
     looks: number;
     until: number;
     coverage: Coverage;
-    /** The backups that the marks of a sharded cluster continue; null if it has no marks. */
-    continued: BackupInfo[] | null;
+    /** Null unless it is a sharded cluster with marks. */
+    marked: Continuation | null;
     former: SystemFolder[];
   } | null = null;
   #pruneAt = 0;
@@ -219,25 +224,26 @@ export class Scheduler {
       const coverage = await readCoverage(
         system,
         document.spec.groups[group]!.sharding !== undefined,
-        await reviewDamagedSegments(system, suspects),
+        datanodes === null ? await reviewDamagedSegments(system, suspects) : undefined,
       );
-      const continued = datanodes && (await this.#continuedAmong(system, coverage.usable));
+      const marked = datanodes && (await this.#readContinuation(system, coverage.usable));
       this.#marker?.markSoon();
-      const mayMend = coverage.isUnsettled || (continued ?? coverage.current).length === 0;
+      const mayMend = coverage.isUnsettled || (marked?.continued ?? coverage.current).length === 0;
       const until = Date.now() + (mayMend ? LOOK_MS.bucket : REVIEW_MS);
-      this.#known = { key, looks, until, coverage, continued, former: await relativesOf(system) };
+      this.#known = { key, looks, until, coverage, marked, former: await relativesOf(system) };
     }
     if (this.#wantsMarks && (this.#known !== before || this.#marks.from === null))
-      await this.#showFirstMark(system, this.#known.continued?.[0]);
+      await this.#showFirstMark(system, this.#known.marked?.continued[0]);
     const { usable, current } = this.#known.coverage;
     const test = await lastTest(system).catch(ifDamaged(null));
     const now = Date.now();
     const taken = usable.map(({ kind, startedAt }) => ({ kind, startedAt: Date.parse(startedAt) }));
-    const { continued } = this.#known;
-    this.#exposedSince = (continued ?? current).length > 0 ? null : (this.#exposedSince ?? now);
+    const { marked } = this.#known;
+    const [oldest] = marked?.continued ?? current;
+    this.#exposedSince = oldest !== undefined ? null : (this.#exposedSince ?? now);
     const since = this.#exposedSince;
     // Only one is taken, even if it does not lead to the present.
-    const needsBackup = this.#orders().needsBackup || (continued !== null && usable.length > 0);
+    const needsBackup = this.#orders().needsBackup || (marked !== null && usable.length > 0);
     const isOwed = needsBackup && since !== null && !taken.some((one) => one.startedAt >= since);
     const due = nextBackup(settings, taken, since, now) ?? (isOwed ? firstBackup(since) : null);
     const testAt = nextTest(settings, taken, test && Date.parse(test.startedAt), now);
@@ -248,7 +254,8 @@ export class Scheduler {
       last: last
         ? { label: last.label, kind: last.kind, stoppedAt: last.stoppedAt, bytes: last.bytes }
         : null,
-      restorableFrom: current[0]?.stoppedAt ?? null,
+      restorableFrom: oldest?.stoppedAt ?? null,
+      ...(marked?.awaitsBackup === true && { awaitsBackup: true }),
       next: due && { kind: due.kind, at: iso(due.at) },
       test: test && {
         backup: test.backup,
@@ -265,14 +272,14 @@ export class Scheduler {
     return { job: chooseJob(dueAt, [...this.#orders().held, ...except], now), due };
   }
 
-  async #continuedAmong(gtm: SystemFolder, usable: readonly BackupInfo[]): Promise<BackupInfo[]> {
+  async #readContinuation(gtm: SystemFolder, usable: readonly BackupInfo[]): Promise<Continuation> {
     const { cluster, datanodes, suspects } = this.#orders();
     const folders = datanodes.flatMap(({ name, systemIdentifier: id }) =>
       id === null ? [] : SystemFolder.of(gtm.store, cluster, name, id),
     );
-    // A suspected segment is known only by its name, and may be that of a datanode.
-    for (const folder of folders) await reviewDamagedSegments(folder, suspects);
-    return folders.length < datanodes.length ? [] : continuedAmong(gtm, usable, folders);
+    return folders.length < datanodes.length
+      ? { continued: [], awaitsBackup: true }
+      : readContinuation(gtm, usable, folders, suspects);
   }
 
   /** Returns true if this process has done enough. A locked repository is tried again later. */
