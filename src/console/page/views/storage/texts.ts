@@ -23,6 +23,7 @@ export const t = texts({
         ? `One backup can be restored, from ${time}`
         : `${n} backups can be restored, the newest from ${time}`,
     noneSound: 'No backup can be restored',
+    cutOff: 'No backup can be restored to the present',
     wouldLose: (span: string) => `If everything were lost now, the last ${span} would be missing.`,
     wouldLoseNothing: 'The archive has all WAL that was written.',
     takeOne: 'Take a backup now.',
@@ -213,6 +214,7 @@ export const t = texts({
     until: (time) => `${time} 之后的数据无法恢复`,
     sharded: (n, time) => `有 ${n} 个备份可以恢复，最新的是 ${time}`,
     noneSound: '没有可以恢复的备份',
+    cutOff: '没有可以恢复到当前时刻的备份',
     wouldLose: (span) =>
       `如果此刻数据全部丢失，会损失最近 ${span}${span.endsWith('ms') ? ' ' : ''}的写入。`,
     wouldLoseNothing: '已写入的 WAL 都已归档。',

@@ -14,6 +14,7 @@ function say(
   obstacles: (Obstacle | null)[],
   archive: Partial<ArchiveStatus> = {},
   schedule?: Partial<BackupStatus>,
+  isSharded = false,
 ): string {
   const spans = obstacles.map((obstacle, i): Span => ({
     from: at(10 * i + 0.5),
@@ -31,7 +32,7 @@ function say(
     },
     volumes: [],
     lagMs: archive.state === undefined ? 800 : null,
-    backups: { window } as unknown as Backups,
+    backups: { window, isSharded } as unknown as Backups,
     spans,
     now: spans.at(-1)!.to,
   });
@@ -42,6 +43,17 @@ test('names the first whole minute that can be restored, and counts the gaps sin
   expect(say(['pruned', null, null, 'gap', null, 'pending'])).toBe(
     `ok: Every moment since ${moment(at(11), 'min')} can be restored, but for one gap / If everything were lost now, the last 800 ms would be missing.`,
   );
+});
+
+test('a sharded cluster would lose what follows its last mark, unless a gap has ended the range', () => {
+  const sharded = (schedule?: Partial<BackupStatus>) => say([null], {}, schedule, true);
+  const [from, until] = [at(1), at(10.5) - 20_001].map((ms) => new Date(ms).toISOString());
+  const marks = { from: from!, until: until!, problem: null };
+  expect(sharded({ marks })).toMatch(/^ok: .* the last 20(\.0)? s would/);
+  expect(sharded()).toMatch(/^ok: .* the last (9|10) min/);
+  const ended = { restorableFrom: null, marks: { ...marks, from: null } };
+  expect(sharded(ended)).toBe('bad: No backup can be restored to the present / Take a backup now.');
+  expect(sharded({ ...ended, awaitsBackup: true })).toBe(sharded());
 });
 
 test('asks for a backup when none leads to the present', () => {

@@ -62,12 +62,17 @@ function restorable({ group, backups, spans, now, lagMs }: Facts): Verdict {
   if (newest === undefined) return { level: 'bad', head: t().noneSound, text: t().takeOne };
   const loses = (ms: number): string =>
     ms < 1 ? t().wouldLoseNothing : t().wouldLose(duration(ms));
-  if (backups.isSharded)
+  if (backups.isSharded) {
+    if (status?.restorableFrom === null && status.last !== null && status.awaitsBackup !== true)
+      return { level: 'bad', head: t().cutOff, text: t().takeOne };
+    const { from, until } = status?.marks ?? {};
+    const marked = from != null && until != null ? Date.parse(until) : 0;
     return {
       level: 'ok',
       head: t().sharded(sound.length, moment(newest, 'min')),
-      text: loses(now - newest),
+      text: loses(now - Math.max(newest, marked)),
     };
+  }
   const ranges = rangesOf(spans.filter(({ obstacle }) => obstacle !== 'pending'));
   const good = ranges.filter(({ obstacle }) => obstacle === null);
   const isCutOff = archive.gap !== null || (ranges.at(-1)?.obstacle ?? null) !== null;
