@@ -17,6 +17,7 @@ import { audit, BANK, runAt, Transfers } from './support/transfers.ts';
 const RESTORES = Number(process.env['RESTORES'] ?? 1);
 const WAIT = { timeout: 180_000, interval: 500 };
 const GRACE_MS = 15_000;
+const UNTOLD = 'could not be told of the damaged segment';
 
 const manifestOf = (firstPort: number, folder: string, engine: string, version: number) => `
 cluster: test
@@ -234,50 +235,69 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await symlink('nowhere/damaged', records);
     await truncate(segment);
   };
-  const damages: [string, (segment: string) => Promise<void>][] = [
-    ['missing', rm],
-    ['empty, even if that cannot be recorded', truncateUnrecorded],
-  ];
-  test.for(damages)("the range ends once a datanode's segment is found %s", async ([, damage]) => {
-    const near = join(cluster.folder, 'backups');
-    const wal = join(
-      near,
-      (await readdir(near)).find((name) => name.includes('-dn1-'))!,
-      'wal',
-    );
-    const switchWal = async () => {
-      const sql = "select pg_walfile_name(pg_logical_emit_message(true, 'x', '')), pg_switch_wal()";
-      const { results } = await cluster.must<{ results: { rows: string[][] }[] }>(
-        'sql',
-        '--group',
-        'dn1',
-        '-c',
-        sql,
+  const restoreWarns = async (spare: TestCluster, repository: string) => {
+    const run = await spare.cli('restore', '--repo', repository, '--as', 'test', '--at', 'latest');
+    expect(run).toMatchObject({ code: 0, stderr: expect.stringContaining('dn1 has a gap') });
+  };
+  const verifyWarns = async (spare: TestCluster, repository: string) => {
+    const run = await spare.cli('backup', 'verify', '--repo', repository);
+    expect(run).toMatchObject({ code: 3, stderr: expect.stringContaining(UNTOLD) });
+  };
+  const damages = [
+    ['missing', rm, restoreWarns],
+    ['empty, even if that cannot be recorded', truncateUnrecorded, verifyWarns],
+  ] as const;
+  test.for(damages)(
+    "the range ends once a datanode's segment is found %s",
+    async ([, damage, onSpare]) => {
+      const near = join(cluster.folder, 'backups');
+      const wal = join(
+        near,
+        (await readdir(near)).find((name) => name.includes('-dn1-'))!,
+        'wal',
       );
-      const segment = results[0]!.rows[0]![0]!;
-      await expect.poll(() => readdir(wal), WAIT).toContain(segment);
-      return segment;
-    };
-    const [, lost] = [await switchWal(), await switchWal(), await switchWal()];
-    // This keeps the next backup from beginning.
-    const gtm = (await readdir(near)).find((name) => name.includes('-gtm-'))!;
-    const held = await new FolderStore(near).lock(`${gtm}/schedule.lock`, 'a test');
-    const before = Date.now();
-    await damage(join(wal, lost));
-    expect(await cluster.cli('backup', 'verify', '--repo', near)).toMatchObject({ code: 3 });
-    // The agent's own next reading would come too late for this.
-    await expect
-      .poll(() => groupOf('gtm'), WAIT)
-      .toMatchObject({
-        state: 'degraded',
-        repositories: [
-          { restorable: false, backups: { restorableFrom: null, marks: { from: null } } },
-          { restorable: true },
-        ],
-      });
-    await held.release();
-    await untilRangeBegins(before);
-    const from = async () => Date.parse((await groupOf('gtm')).backups?.restorableFrom ?? '');
-    await expect.poll(from).toBeGreaterThan(before);
-  });
+      const switchWal = async () => {
+        const sql =
+          "select pg_walfile_name(pg_logical_emit_message(true, 'x', '')), pg_switch_wal()";
+        const { results } = await cluster.must<{ results: { rows: string[][] }[] }>(
+          'sql',
+          '--group',
+          'dn1',
+          '-c',
+          sql,
+        );
+        const segment = results[0]!.rows[0]![0]!;
+        await expect.poll(() => readdir(wal), WAIT).toContain(segment);
+        return segment;
+      };
+      const [, lost] = [await switchWal(), await switchWal(), await switchWal()];
+      // A mark follows the segment.
+      await runAt(uri, 'insert into notes values (11)');
+      await untilRestorable();
+      // This keeps the next backup from beginning.
+      const gtm = (await readdir(near)).find((name) => name.includes('-gtm-'))!;
+      const held = await new FolderStore(near).lock(`${gtm}/schedule.lock`, 'a test');
+      const before = Date.now();
+      await damage(join(wal, lost));
+      const spare = await TestCluster.open();
+      onTestFinished(() => spare.destroy());
+      await onSpare(spare, near);
+      const verified = await cluster.cli('backup', 'verify', '--repo', near);
+      expect(verified).toMatchObject({ code: 3, stderr: expect.not.stringContaining(UNTOLD) });
+      // The agent's own next reading would come too late for this.
+      await expect
+        .poll(() => groupOf('gtm'), WAIT)
+        .toMatchObject({
+          state: 'degraded',
+          repositories: [
+            { restorable: false, backups: { restorableFrom: null, marks: { from: null } } },
+            { restorable: true },
+          ],
+        });
+      await held.release();
+      await untilRangeBegins(before);
+      const from = async () => Date.parse((await groupOf('gtm')).backups?.restorableFrom ?? '');
+      await expect.poll(from).toBeGreaterThan(before);
+    },
+  );
 });

@@ -313,9 +313,12 @@ export class BackupRunner {
         this.#announced.show({ detail: news.running!.progress });
       }
       if (failures.get(this.#task())?.count === 0) failures.delete(this.#task());
-    } else if ('marks' in news)
-      this.#marks = { ...news.marks, until: news.marks.until ?? this.#marks?.until ?? null };
-    else if ('event' in news) this.#tell(news.event);
+    } else if ('marks' in news) {
+      const until = news.marks.until ?? this.#marks?.until ?? null;
+      // The end of an earlier range is not that of one which a new backup has begun.
+      const isOutdated = until !== null && until < (news.marks.from ?? '');
+      this.#marks = { ...news.marks, until: isOutdated ? null : until };
+    } else if ('event' in news) this.#tell(news.event);
     else if ('check' in news) this.#options.noteCheck(news.check);
     else if ('waiting' in news)
       failures.set(news.waiting, {

@@ -19,6 +19,7 @@ async function choose(to: string, mark: Mark | null, skipped?: Mark) {
   vi.mocked(findMark).mockResolvedValue({
     found: mark && { mark, parts: [] },
     skipped: skipped === undefined ? null : { mark: skipped, why: 'dn1 is behind' },
+    beyondGap: null,
   });
   const warnings: string[] = [];
   const progress = { step() {}, done() {}, note() {}, warn: (text: string) => warnings.push(text) };

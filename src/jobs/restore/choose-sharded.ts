@@ -137,8 +137,9 @@ async function atEnd(
       );
     return ofBackup;
   }
-  const { found, skipped } = await search;
-  if (skipped !== null && skipped.mark.at - (found?.mark.at ?? 0) > ARCHIVING_MS)
+  const { found, skipped, beyondGap } = await search;
+  if (beyondGap !== null) progress.warn(whySkipped(beyondGap));
+  else if (skipped !== null && skipped.mark.at - (found?.mark.at ?? 0) > ARCHIVING_MS)
     progress.warn(whySkipped(skipped));
   if (found === null) return ofBackup;
   progress.note(

@@ -18,11 +18,12 @@ import type { StoredBackup } from '../stored.ts';
 export type Part = StoredBackup & { target?: Target };
 
 type Goal = Extract<Target, { kind: 'time' | 'latest' }>;
-type Obstacle = 'backup' | 'wal' | 'lost';
+type Obstacle = 'backup' | 'wal' | 'gap' | 'lost';
 
 const OBSTACLES: Record<Obstacle, string> = {
   backup: 'has no backup from before it',
   wal: 'has not archived all its WAL up to there, or its archive has a gap',
+  gap: 'has a gap in its archive, which `pgorbit backup verify` shows',
   lost: 'has lost it in a failover',
 };
 
@@ -31,6 +32,8 @@ export interface Search {
   found: { mark: Mark; parts: Part[] } | null;
   /** The last mark of all, if that can't be restored. */
   skipped: { mark: Mark; why: string } | null;
+  /** The last mark after `found` that lies beyond a missing segment. */
+  beyondGap: Search['skipped'];
 }
 
 /** What one group can be restored to, on the history that the goal means. */
@@ -68,7 +71,7 @@ class Reach {
       if (chain === null || chain.abandoned) continue;
       if (point.timeline > this.#timeline) return 'wal';
       if (!isAncestor(chain.history, point)) return 'lost';
-      if (chain.end < point.lsn) return 'wal';
+      if (chain.end < point.lsn) return chain.missing.length > 0 ? 'gap' : 'wal';
       // A snapshot of the folder would hide the WAL that arrives later.
       const system = new SystemFolder(this.#system.store, this.#system.name);
       return { system, info, target: { kind: 'lsn', lsn: position.lsn, timeline: this.#timeline } };
@@ -103,6 +106,7 @@ export async function findMark(
 ): Promise<Search> {
   const gtm = parts[0]!;
   const reaches = new Map<string, Reach>();
+  let beyondGap: Search['skipped'] = null;
   const partsFor = async (mark: Mark): Promise<Part[] | string> => {
     const found: Part[] = [];
     for (const [group, position] of Object.entries(mark.groups)) {
@@ -110,6 +114,7 @@ export async function findMark(
       if (!reaches.has(folder.name))
         reaches.set(folder.name, await Reach.of(folder, goal, isNamed ? parts : null));
       const part = await reaches.get(folder.name)!.partFor(position);
+      if (part === 'gap') beyondGap ??= { mark, why: `${group} ${OBSTACLES.gap}` };
       if (typeof part === 'string') return `${group} ${OBSTACLES[part]}`;
       found.splice(group === gtm.info.group ? 0 : found.length, 0, part);
     }
@@ -122,10 +127,10 @@ export async function findMark(
   for await (const mark of only ? [only] : marksUpTo(gtm.system, until)) {
     if (mark.at < oldest && mark !== only) break;
     const found = await partsFor(mark);
-    if (typeof found !== 'string') return { found: { mark, parts: found }, skipped };
+    if (typeof found !== 'string') return { found: { mark, parts: found }, skipped, beyondGap };
     skipped ??= { mark, why: found };
   }
-  return { found: null, skipped };
+  return { found: null, skipped, beyondGap };
 }
 
 /** Waits for the WAL of a mark, as long as the archivers are at work. */
