@@ -245,6 +245,7 @@ describeEngines([EMBEDDED_18], (engine, version) => {
   };
   const damages = [
     ['missing', rm, restoreWarns],
+    ...(WITH_LONG ? ([['empty', truncate, verifyWarns]] as const) : []),
     ['empty, even if that cannot be recorded', truncateUnrecorded, verifyWarns],
   ] as const;
   test.for(damages)(
