@@ -55,6 +55,8 @@ let admin: Client | undefined;
 /** Those whom the server has admitted in the last round. */
 let admitted: Login[] = [];
 let lockedOut = 0;
+/** When the last busy client of PgBouncer with each name has ended in this round; Infinity while there is one. */
+const freedAt = new Map<string, number>();
 
 afterAll(async () => {
   await steady.stop();
@@ -73,8 +75,8 @@ class ByteConnection extends ClientConnection {
   }
 }
 
-const connect = (entrance: Entrance, { database, ...account }: Login) =>
-  ByteConnection.connect({
+const connect = (entrance: Entrance, { database, ...account }: Login, kind = ByteConnection) =>
+  kind.connect({
     ...account,
     host: '127.0.0.1',
     port: cluster.firstPort + PORTS[entrance],
@@ -125,7 +127,8 @@ async function lockedRoles(): Promise<string[]> {
   return rows.map(({ rolname }) => rolname);
 }
 
-async function expectAgreement(changedAt: number) {
+/** @param reused the names that have passed to another role */
+async function expectAgreement(changedAt: number, reused: string[]) {
   const locked = await lockedRoles();
   const mayRefuse = (entrance: Entrance, { user, database }: Login) =>
     entrance === 'router'
@@ -146,7 +149,11 @@ async function expectAgreement(changedAt: number) {
   expect([...expected.values()], "the server's answers").not.toContain('no answer');
 
   async function differences(entrance: Entrance, login: Login, retries = 0): Promise<string[]> {
-    const isLate = performance.now() >= changedAt + DELAY_MS;
+    // PgBouncer locks such a name until the former role's clients have been disconnected.
+    const freed =
+      entrance === 'pgbouncer' && reused.includes(login.user) && freedAt.get(login.user);
+    const dueAt = Math.min(Math.max(changedAt, freed || 0), changedAt + ANSWER_MS) + DELAY_MS;
+    const isLate = performance.now() >= dueAt;
     const { got, why = '' } = await attempt(entrance, login);
     if (got === expected.get(login) || (got === 'a refusal' && mayRefuse(entrance, login)))
       return [];
@@ -166,15 +173,35 @@ async function expectAgreement(changedAt: number) {
   admitted = now;
 }
 
+async function oidsByName(): Promise<Map<string, number>> {
+  const { rows } = await admin!.query('select rolname, oid from pg_roles');
+  return new Map(rows.map(({ rolname, oid }) => [rolname, oid]));
+}
+
 async function change(statements: string[]) {
   // The changes may end these sessions.
   const busy = new Lifecycle(() => {});
-  for (const login of admitted.filter((_, i) => i % 5 === 0))
-    for (const entrance of POOLERS) busy.run('a session', (end) => work(entrance, login, end));
+  const working = admitted.filter((_, i) => i % 5 === 0);
+  freedAt.clear();
+  for (const login of working) busy.run('a session', (end) => work('router', login, end));
+  for (const [user, logins] of Map.groupBy(working, (login) => login.user))
+    busy.run('the sessions of a role', async (end) => {
+      freedAt.set(user, Infinity);
+      await Promise.allSettled(logins.map((login) => work('pgbouncer', login, end)));
+      freedAt.set(user, performance.now());
+    });
+  const oids = await oidsByName();
   const before = bystanders.statements;
   try {
     for (const sql of statements) await admin!.query(sql);
-    await expectAgreement(performance.now());
+    const changedAt = performance.now();
+    const reused = [...(await oidsByName())].filter(
+      ([name, oid]) => (oids.get(name) ?? oid) !== oid,
+    );
+    await expectAgreement(
+      changedAt,
+      reused.map(([name]) => name),
+    );
   } finally {
     await busy.stop();
   }
@@ -224,6 +251,38 @@ groups:
 
 for (const kind of Array.from({ length: ROUNDS }, () => roles.kinds()).flat())
   step(`they agree after changes of ${kind}`, () => change(roles.changes[kind]()));
+
+step("a dropped role's unfinished login does not become the next role of that name", async () => {
+  const login = (user: string, password: string) => ({ user, password, database: 'latin' });
+  const logIn = async (user: string, password: string) =>
+    (await connect('pgbouncer', login(user, password))).end();
+  await admin!.query("create role reused login password 'old'");
+  await expect.poll(() => logIn('reused', 'old')).toBeUndefined();
+
+  const withheld = Promise.withResolvers<() => void>();
+  /** Withholds its third message, which proves the password. */
+  class SlowLogin extends ByteConnection {
+    #count = 0;
+
+    override write(bytes: Buffer): boolean {
+      if ((this.#count += 1) !== 3) return super.write(bytes);
+      withheld.resolve(() => super.write(bytes));
+      return true;
+    }
+  }
+  const loggingIn = connect('pgbouncer', login('reused', 'old'), SlowLogin);
+  const finish = await withheld.promise;
+  await admin!.query(`drop role reused; create role reused login superuser password 'new';
+    create role witness login password 'new'`);
+  await expect.poll(() => logIn('witness', 'new')).toBeUndefined();
+  await sleep(USUAL_DELAY_MS);
+  await expect(logIn('reused', 'new')).rejects.toThrow('SASL authentication failed');
+
+  finish();
+  const acting = loggingIn.then((former) => queryWithin(former, IDENTITY, ANSWER_MS));
+  await expect(acting).rejects.toThrow(UpstreamError);
+  await expect.poll(() => logIn('reused', 'new')).toBeUndefined();
+});
 
 step('the changes have locked clients out, and the group is still healthy', async () => {
   expect(lockedOut).toBeGreaterThan(0);

@@ -3,7 +3,15 @@ import { pgBouncerRules } from '../../engine/pgbouncer-rules.ts';
 import { faultOf } from '../../engine/pgbouncer.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
 import { phaseOf, poolSize, steadySize, type Situation } from './decisions.ts';
-import { reusedNames, sortOut, SUPERVISOR, userList, usersIn, type Role } from './users.ts';
+import {
+  locksIn,
+  reusedNames,
+  sortOut,
+  SUPERVISOR,
+  userList,
+  usersIn,
+  type Role,
+} from './users.ts';
 
 test("only the versions that lose a role's keys are faulty", () => {
   const versions = ['1.18.0', '1.25.0', '1.25.1', '1.25.2', '1.25.3'];
@@ -93,6 +101,15 @@ test('a role that is gone keeps a line that stays the same, until it returns', (
   expect(usersIn(locked).get(role.name)).toMatch(/^SCRAM-SHA-256\$4096:.+\$.{44}:.{44}$/);
   expect(userList([], locked)).toBe(locked);
   expect(userList([role], locked)).toBe(first);
+});
+
+test('a role that has chosen the salt of a lock loses its password like any other', () => {
+  const disguised = formatVerifier(makeVerifier('secret', Buffer.from('locked by pgorbit')));
+  const first = userList([{ ...role, verifier: disguised }], '');
+  expect(locksIn(first).has(role.name)).toBe(false);
+  const gone = userList([], first);
+  expect(usersIn(gone).get(role.name)).not.toBe(disguised);
+  expect(locksIn(gone).has(role.name)).toBe(true);
 });
 
 test('a name is reused only by another role with another password', () => {

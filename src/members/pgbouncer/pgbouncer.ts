@@ -29,11 +29,20 @@ import { queryWithin, type TextRow } from '../../wire/rows.ts';
 import { pausedDatabases } from './compat.ts';
 import type { Room } from './decisions.ts';
 import { filesOf, INI, isOfCheck, settingIn, USERS, type Target } from './files.ts';
+import { formerClients, type FormerClients } from './former-clients.ts';
 import { IdleConnections } from './idle-connections.ts';
 import { Pools } from './pools.ts';
 import type { Catalog } from './probe.ts';
 import { kill, writeState } from './state.ts';
-import { reusedNames, sortOut, SUPERVISOR, userList, usersIn, type Role } from './users.ts';
+import {
+  locksIn,
+  reusedNames,
+  sortOut,
+  SUPERVISOR,
+  userList,
+  usersIn,
+  type Role,
+} from './users.ts';
 
 const STDERR = 2;
 /** Under a storm of logins, PgBouncer needs seconds for an answer. */
@@ -77,6 +86,7 @@ export class PgBouncer {
   #print: string | undefined;
   /** Null after PgBouncer has held clients back. */
   #pools: Pools | null = null;
+  #formerClients: FormerClients = new Map();
 
   constructor(config: PgBouncerConfig, place: Place, running: ProcessId | null) {
     this.#config = config;
@@ -134,6 +144,8 @@ export class PgBouncer {
     await pools.tend(answers);
     if (refusal !== undefined) throw refusal;
     needs.reload = false;
+    // Most names that have just been locked have no clients, and need not wait for the next round.
+    if ([...this.#formerClients.values()].includes(null)) await this.open(target, catalog, answers);
   }
 
   /**
@@ -185,12 +197,13 @@ export class PgBouncer {
   }
 
   async #occupied(roles: readonly Role[]): Promise<string[]> {
-    const reused = this.#process === null ? [] : reusedNames(roles, await this.#read(USERS));
-    const clients = reused.length === 0 ? [] : await this.#ask('SHOW CLIENTS');
-    // Those of its own database never get a server connection.
-    return reused.filter((name) =>
-      clients.some(({ user, database }) => user === name && database !== PGBOUNCER),
-    );
+    const users = this.#process === null ? '' : await this.#read(USERS);
+    const names = reusedNames(roles, users);
+    const sockets = names.length === 0 ? [] : await this.#ask('SHOW SOCKETS');
+    const locks = names.length === 0 || this.#needs.reload ? null : locksIn(users);
+    const reused = names.map((name) => ({ name, isLocked: locks?.has(name) === true }));
+    this.#formerClients = formerClients(this.#formerClients, reused, sockets);
+    return [...this.#formerClients.keys()];
   }
 
   async #start(): Promise<void> {

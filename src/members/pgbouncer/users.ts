@@ -55,6 +55,14 @@ const holdersIn = (text: string): Map<string, Holder> =>
     ]),
   );
 
+/** The lines that no password matches. A role can choose the same salt, so its own verifier is none of them. */
+export function locksIn(text: string): Map<string, string> {
+  const holders = holdersIn(text);
+  const isLock = ([name, secret]: [string, string]): boolean =>
+    secret.startsWith(LOCKED) && isReadable(secret) && secret !== holders.get(name)?.verifier;
+  return new Map([...usersIn(text)].filter(isLock));
+}
+
 /**
  * The names that have passed to another role with another password. PgBouncer knows its clients only
  * by name. After the new role's first login, those of the former one would act as the new one.
@@ -97,14 +105,12 @@ function obstacleOf({ name, verifier }: Role, occupied: readonly string[]): stri
  * @param former the file that the running PgBouncer has read
  */
 export function userList(admitted: readonly Role[], former: string): string {
-  const [known, holders] = [usersIn(former), holdersIn(former)];
+  const [known, holders, locks] = [usersIn(former), holdersIn(former), locksIn(former)];
   const users = new Map([[SUPERVISOR, known.get(SUPERVISOR) ?? randomKey()]]);
   // The former file may have names that PgBouncer has never read.
   for (const name of [PGBOUNCER, ...known.keys()]) {
     if (name === SUPERVISOR || !fits(name)) continue;
-    const secret = known.get(name) ?? '';
-    const stays = secret.startsWith(LOCKED) && isReadable(secret);
-    users.set(name, stays ? secret : `${LOCKED}${randomKey()}:${randomKey()}`);
+    users.set(name, locks.get(name) ?? `${LOCKED}${randomKey()}:${randomKey()}`);
   }
   for (const role of admitted) {
     users.set(role.name, role.verifier);

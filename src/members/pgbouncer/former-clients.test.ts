@@ -1,0 +1,33 @@
+import { expect, test } from 'vitest';
+import { formerClients, type FormerClients } from './former-clients.ts';
+
+const client = (ptr: string, more = {}) => ({
+  type: 'C',
+  user: 'app',
+  database: 'shop',
+  ptr,
+  connect_time: 'noon',
+  ...more,
+});
+const next = (before: FormerClients, isLocked: boolean, ...sockets: ReturnType<typeof client>[]) =>
+  formerClients(before, [{ name: 'app', isLocked }], sockets);
+const NONE = new Map();
+
+test('a reused name is not free before PgBouncer has locked it, even without clients', () => {
+  const locking = next(NONE, false);
+  expect([...locking]).toEqual([['app', null]]);
+  expect(next(locking, true).size).toBe(0);
+});
+
+test('only the clients from before the lock keep it', () => {
+  const locked = next(NONE, true, client('a'));
+  expect([...next(locked, true, client('a'), client('b'))]).toEqual([['app', ['a noon']]]);
+  expect(next(locked, true, client('b'), client('a', { connect_time: 'later' })).size).toBe(0);
+});
+
+test.for([{ type: 'S' }, { user: 'other' }, { database: 'pgbouncer' }])(
+  '%o keeps no lock',
+  (more) => {
+    expect(next(NONE, true, client('a', more)).size).toBe(0);
+  },
+);
