@@ -34,12 +34,13 @@ const GROWS_MS = 120_000;
 function describeMarks(marks: MarksStatus, style: Style): (string | false)[] {
   const { from, until, problem, lossyFailover: lossy } = marks;
   const hasStopped = until !== null && Date.now() - Date.parse(until) > GROWS_MS;
+  const start = from === null ? null : Math.ceil(Date.parse(from) / 1000) * 1000;
   return [
-    from === null
+    start === null
       ? 'not up to the present, until a backup of all datanodes is followed by archived marks'
-      : until === null
+      : until === null || Date.parse(until) < start
         ? 'the archives have yet to confirm the first marks'
-        : `from ${formatTime(Math.ceil(Date.parse(from) / 1000) * 1000, 's')} to ${timeOf(until)}`,
+        : `from ${formatTime(start, 's')} to ${timeOf(until)}`,
     problem !== null
       ? style.yellow(`no further moment can be marked: ${problem}`)
       : hasStopped && style.yellow('this does not grow, because an archive is behind'),

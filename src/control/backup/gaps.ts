@@ -23,11 +23,11 @@ export async function reportGap(control: Control, { cluster: name, ...gap }: Gap
         cluster.callHost(host, 'POST /v1/backups/look', gap, { signal }),
       ),
     );
-    return calls.every(({ status }) => status === 'fulfilled');
+    return calls.length > 0 && calls.every(({ status }) => status === 'fulfilled');
   }).catch(() => false);
   clearTimeout(timer);
   if (!isTold && gap.segment !== undefined)
     control.progress.warn(
-      `cluster ${name} could not be told of the damaged segment ${gap.segment}. If it still runs, its status is wrong until you run \`pgorbit backup verify\` on one of its hosts`,
+      `cluster ${name} could not be told of the damaged segment ${gap.segment}. If it still archives here, its status is wrong until you run \`pgorbit backup verify\` on one of its hosts`,
     );
 }
