@@ -8,7 +8,7 @@ import { expect } from 'vitest';
 import { initialise, startLoad } from '../bench/lib/pgbench.ts';
 import { certifyServer, createAuthority } from '../src/common/identity/ca.ts';
 import { makeKey, publicKeyOf } from '../src/common/identity/request.ts';
-import { findPgBouncer } from '../src/engine/pgbouncer.ts';
+import { findPgBouncer, holesOf } from '../src/engine/pgbouncer.ts';
 import { clusterReasons } from '../src/decide/health/compat.ts';
 import { routersDir } from '../src/members/router/runner.ts';
 import { companionOf } from '../src/system/companion.ts';
@@ -98,11 +98,14 @@ step('`status`, `logs`, `doctor` and the metrics know it', async () => {
     'process up: PgBouncer',
   );
   const { checks } = await cluster.must<{ checks: object[] }>('doctor');
-  expect(checks).toContainEqual({
-    what: 'PgBouncer',
-    state: 'ok',
-    found: expect.stringMatching(/^1\.\d+/),
-  });
+  const { version } = (await findPgBouncer())!;
+  expect(checks).toContainEqual(
+    expect.objectContaining({
+      what: 'PgBouncer',
+      state: holesOf(version) === null ? 'ok' : 'warn',
+      found: expect.stringContaining(version),
+    }),
+  );
   await expect
     .poll(metrics, WAIT)
     .toMatch(

@@ -15,6 +15,9 @@ const OLDEST = '1.18';
 const TIMEOUT_MS = 20_000;
 export const HOW_TO_INSTALL = 'apt-get install pgbouncer && systemctl disable --now pgbouncer';
 
+const isAtLeast = (version: string, least: string): boolean =>
+  version.localeCompare(least, 'en', { numeric: true }) >= 0;
+
 /** Runs it under the servers' account, and returns what it has printed, also if it has failed. */
 async function outputOf(program: string, argument: string): Promise<string> {
   const user = await postgresOsUser();
@@ -42,8 +45,7 @@ export async function findPgBouncer(): Promise<{ program: string; version: strin
   if (program === undefined) return null;
   const output = await outputOf(program, '--version');
   const version = /^PgBouncer (\d[\d.]*)/i.exec(output)?.[1];
-  if (version !== undefined && version.localeCompare(OLDEST, 'en', { numeric: true }) >= 0)
-    return { program, version };
+  if (version !== undefined && isAtLeast(version, OLDEST)) return { program, version };
   throw new PgorbitError(
     'engine-missing',
     `${program} is not PgBouncer ${OLDEST} or later: ${output.split('\n')[0]}`,
@@ -98,3 +100,9 @@ export async function requirePgBouncer(settings: Record<string, string>): Promis
     await rm(folder, { recursive: true, force: true });
   }
 }
+
+/** A package may have the fixes of a later version, which its number does not show. */
+export const holesOf = (version: string): string | null =>
+  isAtLeast(version, '1.26.2')
+    ? null
+    : `PgBouncer ${version} lets one role act as any other, unless its package has the fixes for CVE-2026-107350 and CVE-2026-145683`;

@@ -27,7 +27,7 @@ import { readStatus } from '../observe/status.ts';
 import { formatBytes } from '../../common/units.ts';
 import { NEWEST_BY_DEFAULT, SUPPORTED } from '../../model/versions.ts';
 import { citusIn, howToInstallCitus } from '../../engine/citus.ts';
-import { faultOf, findPgBouncer, HOW_TO_INSTALL } from '../../engine/pgbouncer.ts';
+import { faultOf, findPgBouncer, holesOf, HOW_TO_INSTALL } from '../../engine/pgbouncer.ts';
 import { checkCeph } from './ceph.ts';
 import { checkRepositories, specsHere } from './diagnose-backups.ts';
 import { checkMemory } from './diagnose-memory.ts';
@@ -158,6 +158,13 @@ async function pgBouncer(statuses: StatusDocument[]): Promise<Result> {
     };
   const fault = used.length > 0 ? faultOf(found?.version) : null;
   if (fault !== null) return { state: 'warn', found: fault.message, mend: fault.hint! };
+  const holes = used.length > 0 && found !== null ? holesOf(found.version) : null;
+  if (holes !== null)
+    return {
+      state: 'warn',
+      found: holes,
+      mend: "read the package's changelog; if it lacks them, install 1.26.2 or later, or use `router: true`",
+    };
   return found === null
     ? {
         state: 'ok',

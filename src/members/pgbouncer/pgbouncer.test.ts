@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { pgBouncerRules } from '../../engine/pgbouncer-rules.ts';
-import { faultOf } from '../../engine/pgbouncer.ts';
+import { faultOf, holesOf } from '../../engine/pgbouncer.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
 import { phaseOf, poolSize, steadySize, type Situation } from './decisions.ts';
 import {
@@ -16,6 +16,11 @@ import {
 test("only the versions that lose a role's keys are faulty", () => {
   const versions = ['1.18.0', '1.25.0', '1.25.1', '1.25.2', '1.25.3'];
   expect(versions.filter((one) => faultOf(one) !== null)).toEqual(['1.25.1', '1.25.2']);
+});
+
+test('the versions before 1.26.2 have known holes', () => {
+  const versions = ['1.18.0', '1.26.1', '1.26.2', '1.26.10', '2.0'];
+  expect(versions.filter((one) => holesOf(one) !== null)).toEqual(['1.18.0', '1.26.1']);
 });
 
 const usual: Situation = {
