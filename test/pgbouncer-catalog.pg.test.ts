@@ -28,13 +28,14 @@ let cluster: TestCluster;
 /** The superuser, on the server's own port. */
 let server: Target;
 
-const manifest = () => `cluster: test
+const manifest = (more = '') => `cluster: test
 engine: { bin: ${OLD_BIN} }
 hosts: { h1: { address: 127.0.88.1, port: ${cluster.firstPort} } }
 groups:
   main:
     storage: local
     pgbouncer: { port: ${cluster.firstPort + 2}, connections: 8, wait: 120500ms }
+    ${more}
     members: { n1: { host: h1, role: primary, port: ${cluster.firstPort + 1} } }
 `;
 
@@ -301,3 +302,17 @@ step('a PgBouncer of which no supervisor has a note is replaced', async () => {
   await expect.poll(() => isAlive(process!), WAIT).toBe(false);
   await addRole('after the stray');
 });
+
+step(
+  "a dropped role's client is disconnected if the server would trust it as the next one",
+  async () => {
+    await cluster.up(manifest('pg_hba: [local all trusted trust, host all trusted all trust]'));
+    await addRole('trusted');
+    const former = await connectTo(pooled('trusted'));
+    await former.query('select');
+    await run("drop role trusted; create role trusted login superuser password 'new'");
+    await expect.poll(() => who('trusted', { password: 'new' }), WAIT).toBe('trusted');
+    await expect(former.query('select')).rejects.toThrow(/not queryable|terminated|ECONNRESET/);
+    drop(former);
+  },
+);

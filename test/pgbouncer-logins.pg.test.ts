@@ -55,8 +55,9 @@ let admin: Client | undefined;
 /** Those whom the server has admitted in the last round. */
 let admitted: Login[] = [];
 let lockedOut = 0;
-/** When the last busy client of PgBouncer with each name has ended in this round; Infinity while there is one. */
-const freedAt = new Map<string, number>();
+/** The last role that has had each name, and the answers that a busy client got as another role than before. */
+const holders = new Map<string, number>();
+const impostors: string[] = [];
 
 afterAll(async () => {
   await steady.stop();
@@ -107,8 +108,11 @@ async function work(entrance: Entrance, login: Login, signal: AbortSignal, onAns
   const connection = await connect(entrance, login);
   signal.addEventListener('abort', () => connection.destroy());
   try {
+    const sql = 'select usesysid, pg_sleep(0.2) from pg_stat_get_activity(pg_backend_pid())';
+    let first: unknown;
     while (!signal.aborted) {
-      await queryWithin(connection, 'select pg_sleep(0.2)', ANSWER_MS);
+      const role = (await queryWithin(connection, sql, ANSWER_MS))[0]!['usesysid'];
+      if (role !== (first ??= role)) impostors.push(`${entrance}, ${login.user}: ${role}`);
       onAnswer();
     }
   } finally {
@@ -149,16 +153,16 @@ async function expectAgreement(changedAt: number, reused: string[]) {
   expect([...expected.values()], "the server's answers").not.toContain('no answer');
 
   async function differences(entrance: Entrance, login: Login, retries = 0): Promise<string[]> {
-    // PgBouncer locks such a name until the former role's clients have been disconnected.
-    const freed =
-      entrance === 'pgbouncer' && reused.includes(login.user) && freedAt.get(login.user);
-    const dueAt = Math.min(Math.max(changedAt, freed || 0), changedAt + ANSWER_MS) + DELAY_MS;
-    const isLate = performance.now() >= dueAt;
+    const elapsedMs = performance.now() - changedAt;
     const { got, why = '' } = await attempt(entrance, login);
     if (got === expected.get(login) || (got === 'a refusal' && mayRefuse(entrance, login)))
       return [];
+    // PgBouncer locks a reused name until it has disconnected the former role's clients.
+    const mayBeLocked =
+      entrance === 'pgbouncer' && got === 'a refusal' && reused.includes(login.user);
+    const isLate = elapsedMs >= DELAY_MS + (mayBeLocked ? ANSWER_MS : 0);
     const mayRetry = !isLate || (why.includes(EARLIER_FAILURE) && retries < RETRIES);
-    if (!mayRetry || got === 'no answer')
+    if (!mayRetry || got === 'no answer' || login.password === '')
       return [`${entrance}, ${JSON.stringify(login)}: ${got}, not ${expected.get(login)}. ${why}`];
     await sleep(500);
     return differences(entrance, login, retries + Number(isLate));
@@ -173,38 +177,27 @@ async function expectAgreement(changedAt: number, reused: string[]) {
   admitted = now;
 }
 
-async function oidsByName(): Promise<Map<string, number>> {
+/** The names that have passed to another role since the last call, also by way of a time without any. */
+async function reusedNames(): Promise<string[]> {
   const { rows } = await admin!.query('select rolname, oid from pg_roles');
-  return new Map(rows.map(({ rolname, oid }) => [rolname, oid]));
+  const reused = rows.filter(({ rolname, oid }) => (holders.get(rolname) ?? oid) !== oid);
+  for (const { rolname, oid } of rows) holders.set(rolname, oid);
+  return reused.map(({ rolname }) => rolname);
 }
 
 async function change(statements: string[]) {
   // The changes may end these sessions.
   const busy = new Lifecycle(() => {});
-  const working = admitted.filter((_, i) => i % 5 === 0);
-  freedAt.clear();
-  for (const login of working) busy.run('a session', (end) => work('router', login, end));
-  for (const [user, logins] of Map.groupBy(working, (login) => login.user))
-    busy.run('the sessions of a role', async (end) => {
-      freedAt.set(user, Infinity);
-      await Promise.allSettled(logins.map((login) => work('pgbouncer', login, end)));
-      freedAt.set(user, performance.now());
-    });
-  const oids = await oidsByName();
+  for (const login of admitted.filter((_, i) => i % 5 === 0))
+    for (const entrance of POOLERS) busy.run('a session', (end) => work(entrance, login, end));
   const before = bystanders.statements;
   try {
     for (const sql of statements) await admin!.query(sql);
-    const changedAt = performance.now();
-    const reused = [...(await oidsByName())].filter(
-      ([name, oid]) => (oids.get(name) ?? oid) !== oid,
-    );
-    await expectAgreement(
-      changedAt,
-      reused.map(([name]) => name),
-    );
+    await expectAgreement(performance.now(), await reusedNames());
   } finally {
     await busy.stop();
   }
+  expect(impostors).toEqual([]);
   expect(bystanders.errors).toEqual([]);
   expect(bystanders.statements).toBeGreaterThan(before);
 }
@@ -281,7 +274,7 @@ step("a dropped role's unfinished login does not become the next role of that na
   finish();
   const acting = loggingIn.then((former) => queryWithin(former, IDENTITY, ANSWER_MS));
   await expect(acting).rejects.toThrow(UpstreamError);
-  await expect.poll(() => logIn('reused', 'new')).toBeUndefined();
+  await expect.poll(() => logIn('reused', 'new'), { timeout: ANSWER_MS }).toBeUndefined();
 });
 
 step('the changes have locked clients out, and the group is still healthy', async () => {

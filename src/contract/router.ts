@@ -75,6 +75,8 @@ const config = object({
       avoidsSocket: boolean,
       /** Whether the servers have rules that ask for TLS, or for PgBouncer's certificate. */
       prefersTls: boolean,
+      /** Set if a rule may admit PgBouncer by TCP without a password. */
+      mayBeTrusted: optional(boolean),
       clientCertificate: optional(keyPair),
       /** The role that must not log in. */
       replicationUser: text,

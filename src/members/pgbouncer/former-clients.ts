@@ -5,6 +5,7 @@
  */
 import { PGBOUNCER } from '../../contract/proxies.ts';
 import type { TextRow } from '../../wire/rows.ts';
+import { idOf } from './pools.ts';
 
 /** The clients that keep each name locked. Null until PgBouncer has read the lock. */
 export type FormerClients = ReadonlyMap<string, readonly string[] | null>;
@@ -25,7 +26,7 @@ export function formerClients(
     const clients = sockets
       // Those of its own database never get a server connection.
       .filter(({ type, user, database }) => type === 'C' && user === name && database !== PGBOUNCER)
-      .map((row) => `${row['ptr']} ${row['connect_time']}`)
+      .map(idOf)
       // The new role's attempts to log in must not prolong the lock.
       .filter((id) => known?.includes(id) ?? true);
     if (known === null && !isLocked) after.set(name, null);

@@ -1,10 +1,11 @@
 /** One process of PgBouncer, its files, and the commands of its database `pgbouncer`. */
-import { join } from 'node:path';
+import { isAbsolute, join } from 'node:path';
 import { PGBOUNCER } from '../../contract/proxies.ts';
 import type { PgBouncerConfig } from '../../contract/router.ts';
 import { pgBouncerWord } from '../../engine/pgbouncer-rules.ts';
 import type { LockedRole } from '../../model/report.ts';
 import { adoptCompanion } from '../../system/companion.ts';
+import { log } from '../../system/companion-log.ts';
 import { readText, writeDurably } from '../../system/durable.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { readTail } from '../../system/files.ts';
@@ -144,8 +145,6 @@ export class PgBouncer {
     await pools.tend(answers);
     if (refusal !== undefined) throw refusal;
     needs.reload = false;
-    // Most names that have just been locked have no clients, and need not wait for the next round.
-    if ([...this.#formerClients.values()].includes(null)) await this.open(target, catalog, answers);
   }
 
   /**
@@ -179,7 +178,7 @@ export class PgBouncer {
       ({ name }) => name !== this.#config.pgbouncer.replicationUser,
     );
     this.#folder ??= await reach(dir, user);
-    const { admitted, locked } = sortOut(roles, await this.#occupied(roles));
+    const { admitted, locked } = sortOut(roles, await this.#occupied(roles, target));
     this.locked = locked;
     const files = filesOf(this.#config, this.#folder, target, admitted);
     const ini = await this.#read(INI);
@@ -196,13 +195,19 @@ export class PgBouncer {
     }
   }
 
-  async #occupied(roles: readonly Role[]): Promise<string[]> {
+  async #occupied(roles: readonly Role[], target: Target): Promise<string[]> {
     const users = this.#process === null ? '' : await this.#read(USERS);
     const names = reusedNames(roles, users);
     const sockets = names.length === 0 ? [] : await this.#ask('SHOW SOCKETS');
     const locks = names.length === 0 || this.#needs.reload ? null : locksIn(users);
     const reused = names.map((name) => ({ name, isLocked: locks?.has(name) === true }));
     this.#formerClients = formerClients(this.#formerClients, reused, sockets);
+    // Only their outdated passwords keep them from the server, and `trust` asks for none.
+    const isTrusted = this.#config.pgbouncer.mayBeTrusted === true && !isAbsolute(target.host);
+    if (isTrusted && [...this.#formerClients.values()].some((clients) => clients !== null)) {
+      log('warning', "PgBouncer is restarted, because a former role's clients could use its name");
+      await this.close();
+    }
     return [...this.#formerClients.keys()];
   }
 
@@ -293,6 +298,7 @@ export class PgBouncer {
     this.#process = null;
     this.#isPaused = false;
     this.#pools = null;
+    this.#formerClients = new Map();
   }
 }
 

@@ -61,6 +61,36 @@ test.each([
   },
 );
 
+test.each([
+  [1, [3]],
+  [15, []],
+])(
+  'logins without a pause that take %i s each end the clients in the seconds %j',
+  async (each, seconds) => {
+    const shown = (second: number) => ({
+      'SHOW POOLS': [
+        pool('shop', 'app', {
+          cl_waiting: '1',
+          maxwait: String(second),
+          maxwait_us: '5',
+          sv_login: '1',
+        }),
+      ],
+      'SHOW SERVERS': [
+        {
+          database: 'shop',
+          user: 'app',
+          ptr: '1',
+          connect_time: String(Math.floor(second / each)),
+          close_needed: '0',
+        },
+      ],
+    });
+    const found = await secondsOf(/^SET query_wait_timeout = \d/, 100, shown);
+    expect(found.slice(0, 1)).toEqual(seconds);
+  },
+);
+
 test('a connection that PgBouncer has kept for twice its lifetime is retired', async () => {
   const shown = (second: number) => ({
     'SHOW SERVERS': [

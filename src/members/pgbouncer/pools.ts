@@ -23,6 +23,8 @@ interface Pool {
 
 /** For how long a pool may fail to get any connection. */
 const REFUSED_MS = 3_000;
+/** So many logins in a row have failed, if each took less than this on average. A hanging one takes 15 s. */
+const FAILED_LOGINS = { count: 3, eachMs: 5_000 };
 /** For how long the agent's check may wait. PgBouncer begins another login after 15 s. */
 const CHECK_MS = 10_000;
 /** PgBouncer applies its timeouts three times a second. */
@@ -32,6 +34,9 @@ const LOGINS_MS = 500;
 const POLL_MS = 10;
 /** The longest argument of a command, with its quotes. */
 const ARGUMENT_BYTES = 63;
+
+/** Identifies the socket in a row of SHOW. */
+export const idOf = (row: TextRow): string => `${row['ptr']} ${row['connect_time']}`;
 
 const logsIn = ({ held, ready }: Pool): boolean => held > ready;
 
@@ -70,6 +75,8 @@ export class Pools {
   isRenewing = false;
   /** Since when each pool has had waiting clients, room for a connection, and none. */
   #emptySince = new Map<string, number>();
+  /** The logins to the server that each of those pools has begun meanwhile. */
+  #logins = new Map<string, Set<string>>();
   #waitingSince = new Map<string, number>();
   /** Since when each server connection has been seen. */
   #connectedSince = new Map<string, number>();
@@ -103,7 +110,7 @@ export class Pools {
     await this.renew([...new Set([...expired, ...shrinking])], expired.length > 0);
     if (size !== this.#size) await this.#ask(`SET default_pool_size = ${size}`);
     this.#size = size;
-    await this.#endRefused(answers ? pools : []);
+    await this.#endRefused(answers ? pools : [], staying);
     await this.#endChecks(all.filter(({ database }) => isOfCheck(database)));
   }
 
@@ -137,7 +144,6 @@ export class Pools {
    * a time, as it becomes free. With slow transactions, the others would go on serving a refused role.
    */
   #expired(servers: readonly TextRow[]): string[] {
-    const idOf = (row: TextRow): string => `${row['ptr']} ${row['connect_time']}`;
     this.#connectedSince = track(this.#connectedSince, servers.map(idOf));
     const lifetime = Number(settingOf(this.#config, 'server_lifetime'));
     const oldest = performance.now() - 2_000 * Math.max(1, lifetime);
@@ -169,7 +175,7 @@ export class Pools {
    * `query_wait_timeout`. No command of 1.18 ends single clients, so that setting is lowered for a
    * moment, to a time that the clients of other pools have not waited.
    */
-  async #endRefused(pools: readonly Pool[]): Promise<void> {
+  async #endRefused(pools: readonly Pool[], servers: readonly TextRow[]): Promise<void> {
     const now = performance.now();
     const hasRoom = ({ database }: Pool): boolean =>
       pools.reduce((sum, one) => sum + (one.database === database ? one.held : 0), 0) <
@@ -178,10 +184,19 @@ export class Pools {
     this.#emptySince = track(this.#emptySince, empty.map(keyOf));
     const waiting = pools.filter((one) => one.waiting > 0);
     this.#waitingSince = track(this.#waitingSince, waiting.map(keyOf));
-    // A login that is under way may only be slow.
-    const refused = empty.filter(
-      (one) => one.held === 0 && now - this.#emptySince.get(keyOf(one))! >= REFUSED_MS,
+    this.#logins = new Map(
+      empty.map(keyOf).map((key) => [key, this.#logins.get(key) ?? new Set()]),
     );
+    for (const row of servers) this.#logins.get(keyOf(row))?.add(idOf(row));
+    // A login that is under way may only be slow. But on a busy machine, failing ones leave no pause.
+    const refused = empty.filter((one) => {
+      const [emptyMs, { size }] = [
+        now - this.#emptySince.get(keyOf(one))!,
+        this.#logins.get(keyOf(one))!,
+      ];
+      const keepsFailing = size > FAILED_LOGINS.count && emptyMs < size * FAILED_LOGINS.eachMs;
+      return emptyMs >= REFUSED_MS && (one.held === 0 || keepsFailing);
+    });
     // A client that is logging in may have begun to wait just after the look before the first.
     const others = waiting
       .filter((one) => !refused.includes(one))

@@ -174,6 +174,11 @@ function pgBouncerConfig(
         .map(parseRule)
         .some(({ type, method }) => type === 'local' && !/^(scram|md5)/.test(method)),
       prefersTls: rules.length > 0,
+      ...(rules
+        .map(parseRule)
+        .some(({ type, method }) => type !== 'local' && method === 'trust') && {
+        mayBeTrusted: true,
+      }),
       replicationUser: secrets.replication.user,
     },
   };
