@@ -101,8 +101,14 @@ export async function requirePgBouncer(settings: Record<string, string>): Promis
   }
 }
 
+/** The holes by which one role acts as another, and the versions that close them. */
+const HOLES = { 'CVE-2026-107350': '1.26.1', 'CVE-2026-145683': '1.26.2' };
+
 /** A package may have the fixes of a later version, which its number does not show. */
-export const holesOf = (version: string): string | null =>
-  isAtLeast(version, '1.26.2')
-    ? null
-    : `PgBouncer ${version} lets one role act as any other, unless its package has the fixes for CVE-2026-107350 and CVE-2026-145683`;
+export function holesOf(version: string): string | null {
+  const open = Object.entries(HOLES).flatMap(([id, fixed]) =>
+    isAtLeast(version, fixed) ? [] : id,
+  );
+  if (open.length === 0) return null;
+  return `PgBouncer ${version} can let one role act as any other, unless its package has fixed ${open.join(' and ')}`;
+}

@@ -163,7 +163,7 @@ async function pgBouncer(statuses: StatusDocument[]): Promise<Result> {
     return {
       state: 'warn',
       found: holes,
-      mend: "read the package's changelog; if it lacks them, install 1.26.2 or later, or use `router: true`",
+      mend: "read the package's changelog; if a fix is missing, install 1.26.2 or later, or use `router: true`",
     };
   return found === null
     ? {
