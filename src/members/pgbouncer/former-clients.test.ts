@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { formerClients, type FormerClients } from './former-clients.ts';
+import { formerClients, haveLoggedIn, type FormerClients } from './former-clients.ts';
 
 const client = (ptr: string, more = {}) => ({
   type: 'C',
@@ -31,3 +31,10 @@ test.for([{ type: 'S' }, { user: 'other' }, { database: 'pgbouncer' }])(
     expect(next(NONE, true, client('a', more)).size).toBe(0);
   },
 );
+
+test('a client counts as logged in only once its login has ended', () => {
+  const loggingIn = client('a', { state: 'cl_login' });
+  const former = next(NONE, true, loggingIn);
+  expect(haveLoggedIn(former, [loggingIn, client('b', { state: 'cl_active' })])).toBe(false);
+  expect(haveLoggedIn(former, [client('a', { state: 'cl_active' })])).toBe(true);
+});

@@ -34,3 +34,9 @@ export function formerClients(
   }
   return after;
 }
+
+/** One that is still logging in may also be the new role's, which the lock is about to refuse. */
+export function haveLoggedIn(former: FormerClients, sockets: readonly TextRow[]): boolean {
+  const ids = new Set([...former.values()].flat());
+  return sockets.some((row) => row['state'] !== 'cl_login' && ids.has(idOf(row)));
+}

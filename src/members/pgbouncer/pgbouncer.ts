@@ -30,20 +30,12 @@ import { queryWithin, type TextRow } from '../../wire/rows.ts';
 import { pausedDatabases } from './compat.ts';
 import type { Room } from './decisions.ts';
 import { filesOf, INI, isOfCheck, settingIn, USERS, type Target } from './files.ts';
-import { formerClients, type FormerClients } from './former-clients.ts';
+import { formerClients, haveLoggedIn, type FormerClients } from './former-clients.ts';
 import { IdleConnections } from './idle-connections.ts';
 import { Pools } from './pools.ts';
 import type { Catalog } from './probe.ts';
 import { kill, writeState } from './state.ts';
-import {
-  locksIn,
-  reusedNames,
-  sortOut,
-  SUPERVISOR,
-  userList,
-  usersIn,
-  type Role,
-} from './users.ts';
+import { locksIn, reusedNames, sortOut, SUPERVISOR, userList, usersIn } from './users.ts';
 
 const STDERR = 2;
 /** Under a storm of logins, PgBouncer needs seconds for an answer. */
@@ -178,7 +170,7 @@ export class PgBouncer {
       ({ name }) => name !== this.#config.pgbouncer.replicationUser,
     );
     this.#folder ??= await reach(dir, user);
-    const { admitted, locked } = sortOut(roles, await this.#occupied(roles, target));
+    const { admitted, locked } = sortOut(roles, await this.#occupied(catalog, target));
     this.locked = locked;
     const files = filesOf(this.#config, this.#folder, target, admitted);
     const ini = await this.#read(INI);
@@ -195,16 +187,16 @@ export class PgBouncer {
     }
   }
 
-  async #occupied(roles: readonly Role[], target: Target): Promise<string[]> {
+  async #occupied({ roles, passwordless }: Catalog, target: Target): Promise<string[]> {
+    // Only their outdated passwords keep former clients from the server, and `trust` asks for none.
+    const isTrusted = this.#config.pgbouncer.mayBeTrusted === true && !isAbsolute(target.host);
     const users = this.#process === null ? '' : await this.#read(USERS);
-    const names = reusedNames(roles, users);
+    const names = reusedNames(isTrusted ? [...roles, ...passwordless] : roles, users);
     const sockets = names.length === 0 ? [] : await this.#ask('SHOW SOCKETS');
     const locks = names.length === 0 || this.#needs.reload ? null : locksIn(users);
     const reused = names.map((name) => ({ name, isLocked: locks?.has(name) === true }));
     this.#formerClients = formerClients(this.#formerClients, reused, sockets);
-    // Only their outdated passwords keep them from the server, and `trust` asks for none.
-    const isTrusted = this.#config.pgbouncer.mayBeTrusted === true && !isAbsolute(target.host);
-    if (isTrusted && [...this.#formerClients.values()].some((clients) => clients !== null)) {
+    if (isTrusted && haveLoggedIn(this.#formerClients, sockets)) {
       log('warning', "PgBouncer is restarted, because a former role's clients could use its name");
       await this.close();
     }

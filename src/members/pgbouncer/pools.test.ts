@@ -30,14 +30,18 @@ async function secondsOf(
   command: RegExp,
   last: number,
   shown: (second: number) => Record<string, TextRow[]>,
+  renewsAt = (_second: number) => false,
 ): Promise<number[]> {
   const seconds: number[] = [];
   let second = 0;
   const pools = new Pools(config, async (sent) => {
     if (command.test(String(sent))) seconds.push(second);
+    // This lets the wait for logins run out.
+    if (pools.isRenewing) vi.advanceTimersByTime(100);
     return shown(second)[String(sent)] ?? [];
   });
   for (; second <= last; second += 1) {
+    if (renewsAt(second)) await pools.renew(['RECONNECT']);
     await pools.tend(true);
     vi.advanceTimersByTime(1_000);
   }
@@ -61,12 +65,15 @@ test.each([
   },
 );
 
-test.each([
-  [1, [3]],
-  [15, []],
+test.for([
+  { logins: 'fail at once', each: 1, ended: [3] },
+  { logins: 'hang', each: 15, ended: [] },
+  { logins: 'hang until pgorbit ends them', each: 4, isRenewed: true, ended: [] },
+  { logins: 'each serve one client', each: 1, isServed: true, ended: [] },
 ])(
-  'logins without a pause that take %i s each end the clients in the seconds %j',
-  async (each, seconds) => {
+  'clients wait on unless logins without a pause fail: they $logins',
+  async ({ each, isRenewed, isServed, ended }) => {
+    const of = { database: 'shop', user: 'app' };
     const shown = (second: number) => ({
       'SHOW POOLS': [
         pool('shop', 'app', {
@@ -76,18 +83,14 @@ test.each([
           sv_login: '1',
         }),
       ],
+      'SHOW CLIENTS': [{ ...of, state: 'waiting', ptr: isServed ? String(second) : 'first' }],
       'SHOW SERVERS': [
-        {
-          database: 'shop',
-          user: 'app',
-          ptr: '1',
-          connect_time: String(Math.floor(second / each)),
-          close_needed: '0',
-        },
+        { ...of, ptr: '1', connect_time: String(Math.floor(second / each)), close_needed: '0' },
       ],
     });
-    const found = await secondsOf(/^SET query_wait_timeout = \d/, 100, shown);
-    expect(found.slice(0, 1)).toEqual(seconds);
+    const renewsAt = (second: number) => isRenewed === true && second % each === 0;
+    const found = await secondsOf(/^SET query_wait_timeout = \d/, ended[0] ?? 40, shown, renewsAt);
+    expect(found).toEqual(ended);
   },
 );
 

@@ -75,8 +75,8 @@ export class Pools {
   isRenewing = false;
   /** Since when each pool has had waiting clients, room for a connection, and none. */
   #emptySince = new Map<string, number>();
-  /** The logins to the server that each of those pools has begun meanwhile. */
-  #logins = new Map<string, Set<string>>();
+  /** The first waiting client of each of those pools, and the logins to the server since it is the first. */
+  #logins = new Map<string, { pool: Pool; client: string; ids: Set<string> }>();
   #waitingSince = new Map<string, number>();
   /** Since when each server connection has been seen. */
   #connectedSince = new Map<string, number>();
@@ -133,7 +133,10 @@ export class Pools {
     try {
       const lifetime = settingOf(this.#config, 'server_lifetime');
       await this.#ask(['SET default_pool_size = 1', `SET server_lifetime = '${lifetime}'`]);
-      if ((await until(isSettled, LOGINS_MS, POLL_MS)) || isUrgent) await this.#ask(commands);
+      if (!(await until(isSettled, LOGINS_MS, POLL_MS)) && !isUrgent) return;
+      await this.#ask(commands);
+      // The logins that this has ended were not refused.
+      for (const { pool, ids } of this.#logins.values()) if (isHit(pool)) ids.clear();
     } finally {
       this.isRenewing = false;
     }
@@ -170,6 +173,25 @@ export class Pools {
     }
   }
 
+  /** A login that succeeds serves the first waiting client, even if its connection ends at once. */
+  async #countLogins(empty: readonly Pool[], servers: readonly TextRow[]): Promise<void> {
+    const clients = empty.length === 0 ? [] : await this.#ask('SHOW CLIENTS');
+    const queues = Map.groupBy(
+      clients.filter(({ state }) => state === 'waiting'),
+      keyOf,
+    );
+    const before = this.#logins;
+    this.#logins = new Map();
+    for (const pool of empty) {
+      const [key, first] = [keyOf(pool), queues.get(keyOf(pool))?.[0]];
+      if (first === undefined) continue;
+      const client = `${idOf(first)} ${first['request_time']}`;
+      const known = before.get(key);
+      this.#logins.set(key, known?.client === client ? known : { pool, client, ids: new Set() });
+    }
+    for (const row of servers) this.#logins.get(keyOf(row))?.ids.add(idOf(row));
+  }
+
   /**
    * If the server refuses a pool's logins, as after a change of password, PgBouncer tries on until
    * `query_wait_timeout`. No command of 1.18 ends single clients, so that setting is lowered for a
@@ -184,16 +206,11 @@ export class Pools {
     this.#emptySince = track(this.#emptySince, empty.map(keyOf));
     const waiting = pools.filter((one) => one.waiting > 0);
     this.#waitingSince = track(this.#waitingSince, waiting.map(keyOf));
-    this.#logins = new Map(
-      empty.map(keyOf).map((key) => [key, this.#logins.get(key) ?? new Set()]),
-    );
-    for (const row of servers) this.#logins.get(keyOf(row))?.add(idOf(row));
+    await this.#countLogins(empty, servers);
     // A login that is under way may only be slow. But on a busy machine, failing ones leave no pause.
     const refused = empty.filter((one) => {
-      const [emptyMs, { size }] = [
-        now - this.#emptySince.get(keyOf(one))!,
-        this.#logins.get(keyOf(one))!,
-      ];
+      const emptyMs = now - this.#emptySince.get(keyOf(one))!;
+      const size = this.#logins.get(keyOf(one))?.ids.size ?? 0;
       const keepsFailing = size > FAILED_LOGINS.count && emptyMs < size * FAILED_LOGINS.eachMs;
       return emptyMs >= REFUSED_MS && (one.held === 0 || keepsFailing);
     });

@@ -28,11 +28,10 @@ const ALIVE = `select ${STATE}`;
  * make its own settings and verifier huge, so neither is read whole. The room comes last, to be fresh.
  */
 const ROLES = `with undo as (${UNDO_ROLES_SQL}) select (
-    select json_agg(json_build_object('oid', oid::text, 'name', rolname, 'verifier', left(verifier, ${VERIFIER_BYTES + 1}),
+    select json_agg(json_build_object('oid', oid::text, 'name', rolname, 'verifier', left(coalesce(verifier, ''), ${VERIFIER_BYTES + 1}),
       'monitors', pg_has_role(oid, 'pg_monitor', 'usage')) order by oid)
     from pg_roles, pgorbit.password_verifier(rolname) verifier
-    where rolcanlogin and (rolconnlimit <> 0 or rolsuper) and verifier is not null
-      and oid not in (table undo)
+    where rolcanlogin and (rolconnlimit <> 0 or rolsuper) and oid not in (table undo)
   ) as roles, hashtextextended(concat(
     array(select (oid, rolname, rolcanlogin, rolsuper, rolinherit, rolconnlimit)::text from pg_roles
       where oid not in (table undo) order by oid),
@@ -48,6 +47,8 @@ const ROLES = `with undo as (${UNDO_ROLES_SQL}) select (
 
 export interface Catalog {
   roles: Role[];
+  /** The roles that may log in, but have no valid password. */
+  passwordless: Role[];
   print: string;
   /** How many accept connections. */
   databases: number;
@@ -173,8 +174,10 @@ export class Probe {
     if (recovers !== 'f') return false;
     this.room = { free: Number(free), all: Number(slots) };
     if (print == null) return true;
+    const all = JSON.parse(roles ?? '[]') as Role[];
     this.catalog = {
-      roles: JSON.parse(roles ?? '[]') as Role[],
+      roles: all.filter(({ verifier }) => verifier !== ''),
+      passwordless: all.filter(({ verifier }) => verifier === ''),
       print,
       databases: Number(databases),
     };
