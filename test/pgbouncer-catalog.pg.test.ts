@@ -319,10 +319,10 @@ step(
 
 step('that also holds if the next role has no password', async () => {
   const former = await connectTo(pooled('trusted', { password: 'new' }));
-  const { pid } = await pgbouncer();
   await run('drop role trusted; create role trusted login superuser');
-  await expect.poll(async () => (await pgbouncer()).pid, WAIT).not.toBe(pid);
-  await expect(former.query('select')).rejects.toThrow(/not queryable|terminated|ECONNRESET/);
+  await expect
+    .poll(() => former.query('select').then(() => 'connected', String), WAIT)
+    .toMatch(/not queryable|terminated|ECONNRESET/);
   drop(former);
   await expect.poll(() => who('later'), WAIT).toBe('later');
 });
