@@ -1,4 +1,5 @@
 /** Reads what a server has of the declared roles and databases. It reads only catalogs. */
+import { BOUNDED_SETTINGS } from '../../model/role-settings.ts';
 import type { DatabaseSpec, Declared } from '../../model/declared.ts';
 import { foreignCodeIn } from '../foreign-code.ts';
 import { inSession, type Sql } from '../sql.ts';
@@ -87,7 +88,7 @@ select current_setting('server_version_num')::int / 10000 as major,
 const ROLES = `
 select rolname::text as name, rolpassword as verifier, rolsuper as "isSuperuser", rolinherit as inherits,
   rolcanlogin and coalesce(rolvaliduntil > now(), true) as "mayLogIn",
-  array(select unnest(setconfig) from pg_db_role_setting where setrole = r.oid and setdatabase = 0) as settings,
+  array(select unnest(${BOUNDED_SETTINGS}) from pg_db_role_setting where setrole = r.oid and setdatabase = 0) as settings,
   array(select distinct pg_get_userbyid(member)::text from pg_auth_members where roleid = r.oid) as members
 from pg_authid r where rolname::text = any ($1)`;
 

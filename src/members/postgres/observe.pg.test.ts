@@ -64,3 +64,27 @@ test.each(installedVersions())(
     }
   },
 );
+
+test.each(installedVersions())(
+  "PostgreSQL %i: a role's huge setting is not read",
+  async (version) => {
+    const server = await TestPostgres.create(version);
+    const sql = server.session();
+    try {
+      for (const [role, length] of [
+        ['huge', 5_000_000],
+        ['long', 5_000],
+      ])
+        await sql.query(`create role ${role}; do $$ begin
+        perform set_config('search_path', repeat('x', ${length}), true);
+        alter role ${role} set search_path from current; end $$`);
+      const { sessionSettings } = await settingsInForce(sql, { user: 'postgres', password: '' });
+      expect(sessionSettings).toEqual([
+        { role: 'long', database: null, settings: ['search_path='.padEnd(1_000, 'x')] },
+      ]);
+    } finally {
+      await sql.close();
+      await server.destroy();
+    }
+  },
+);

@@ -153,6 +153,12 @@ select r.recovery as "inRecovery",
 from (select pg_is_in_recovery() as recovery) r, ${BACKENDS} a`;
 
 const OBSERVE_MS = 2_000;
+/**
+ * Any role can make its own settings huge, once in each database. The server does not interrupt their
+ * conversion to JSON, so questions that timed out would pile up. Larger ones get no warnings.
+ */
+const STORED_SETTINGS_BYTES = 8_192;
+const SETTING_CHARACTERS = 1_000;
 
 /** @throws the errors of SqlSession, also if the server does not answer within two seconds */
 export async function observe(sql: Sql): Promise<Observation> {
@@ -230,8 +236,9 @@ select
      union all select 'pg_ident', 'ident_file', line_number, error from pg_ident_file_mappings where error is not null) wrong) as "ruleErrors",
   (select json_object_agg(name, setting::int) from force where name in (${LIMITS.map(([name]) => `'${name}'`).join(', ')})) as limits,
   case when pg_is_in_recovery() then '[]' else
-    (select coalesce(json_agg(json_build_object('role', a.rolname, 'database', d.datname, 'settings', s.setconfig) order by a.rolname, d.datname), '[]')
-     from pg_db_role_setting s left join pg_roles a on a.oid = s.setrole left join pg_database d on d.oid = s.setdatabase) end as "sessionSettings",
+    (select coalesce(json_agg(json_build_object('role', a.rolname, 'database', d.datname, 'settings', array(select left(one, ${SETTING_CHARACTERS}) from unnest(s.setconfig) one)) order by a.rolname, d.datname), '[]')
+     from pg_db_role_setting s left join pg_roles a on a.oid = s.setrole left join pg_database d on d.oid = s.setdatabase
+     where pg_column_size(s.setconfig) <= ${STORED_SETTINGS_BYTES} or (s.setrole = 0 and s.setdatabase = 0)) end as "sessionSettings",
   coalesce(
     (select split_part(one, '=', 2) from pg_db_role_setting, unnest(setconfig) one where setrole = 0 and setdatabase = 0 and one like 'default\\_transaction\\_read\\_only=%' limit 1),
     (select setting from files where lower(name) = 'default_transaction_read_only' and applied order by seqno desc limit 1),

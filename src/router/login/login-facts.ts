@@ -1,4 +1,5 @@
 /** What PostgreSQL looks up for a login, as the router reads it from the catalogs. Pure. */
+import { BOUNDED_SETTINGS } from '../../model/role-settings.ts';
 import { UNDO_ROLES_SQL } from '../../model/top.ts';
 
 export interface FactsQuery {
@@ -23,6 +24,8 @@ export interface LoginFacts {
   isBarred: boolean;
   /** The settings of ALTER ROLE and ALTER DATABASE that apply, by their names in lower case. */
   defaults: ReadonlyMap<string, string>;
+  /** Whether some of them are left out, because they are too large. */
+  isOversized: boolean;
   /** Equal if the two logins get equal server processes. The password is no part of it. */
   print: string;
 }
@@ -30,7 +33,7 @@ export interface LoginFacts {
 /** The parameters are those of FactsQuery. The connection's search_path is pg_catalog. */
 export const FACTS_SQL = `select pgorbit.password_verifier(r.rolname), concat(r.oid, '/', d.oid),
   r.rolcanlogin, r.rolsuper, pg_has_role(r.oid, 'pg_monitor', 'usage'),
-  pg_has_role(r.oid, 'pg_signal_backend', 'usage'), 0 in (r.rolconnlimit, d.datconnlimit), s.defaults,
+  pg_has_role(r.oid, 'pg_signal_backend', 'usage'), 0 in (r.rolconnlimit, d.datconnlimit), s.defaults, s.oversized,
   row(r.rolinherit, r.rolcreaterole, r.rolcreatedb, r.rolreplication, r.rolbypassrls, r.rolconnlimit,
     d.datallowconn, d.datconnlimit, has_database_privilege(r.oid, d.oid, 'connect'),
     array(select (parname, grantee, privilege_type)::text from pg_parameter_acl, aclexplode(paracl)
@@ -41,14 +44,15 @@ export const FACTS_SQL = `select pgorbit.password_verifier(r.rolname), concat(r.
         select m.roleid, m::text from pg_auth_members m, roles where m.member = roles.oid)
       select hashtextextended(string_agg(grant_row, '' order by grant_row), 0) from roles) end)
   from pg_roles r left join pg_database d on d.datname = $2::name, lateral (
-    select json_agg(setting order by setrole <> 0, setdatabase <> 0, setting)::text
-    from pg_db_role_setting, unnest(setconfig) setting
-    where setrole in (0, r.oid) and setdatabase in (0, d.oid)) s(defaults)
+    select json_agg(setting order by setrole <> 0, setdatabase <> 0, setting)
+      filter (where setting is not null)::text, bool_or(setting is null)
+    from pg_db_role_setting left join unnest(${BOUNDED_SETTINGS}) setting on true
+    where setrole in (0, r.oid) and setdatabase in (0, d.oid)) s(defaults, oversized)
   where r.rolname = $1::name`;
 
 /** @param row empty if there is no such role */
 export function factsOf([verifier = null, ...row]: (string | null)[]): LoginFacts {
-  const [identity, canLogIn, isSuperuser, monitors, signals, isBarred, defaults] = row;
+  const [identity, canLogIn, isSuperuser, monitors, signals, isBarred, defaults, isOversized] = row;
   const settings = (JSON.parse(defaults ?? '[]') as string[]).map((text) => {
     const equals = text.indexOf('=');
     return [text.slice(0, equals).toLowerCase(), text.slice(equals + 1)] as const;
@@ -63,6 +67,7 @@ export function factsOf([verifier = null, ...row]: (string | null)[]): LoginFact
     signals: signals === 't',
     isBarred: isBarred === 't',
     defaults: new Map(settings),
+    isOversized: isOversized === 't',
     print: JSON.stringify(row),
   };
 }

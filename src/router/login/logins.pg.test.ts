@@ -56,6 +56,11 @@ describe.each(suiteVersions(18))('logins through a router to PostgreSQL %i', (ve
     ['alter role bob connection limit 0', '53300'],
     ["alter role bob password 'other'", '28P01'],
     ['drop role bob', '28P01'],
+    [
+      `do $$ begin perform set_config('search_path', repeat('x', 2000000), true);
+        alter role bob set search_path from current; end $$`,
+      '54000',
+    ],
   ])('refuses a login after %s, although a connection is free', async (change, code) => {
     await (await bob()).end();
     await admin.query(change);

@@ -3,6 +3,7 @@
  * login. All else is left to the servers: sessions share connections only within a generation, which
  * ends when anything changes that a server looks up for that login.
  */
+import { SETTINGS_MEGABYTES } from '../../model/role-settings.ts';
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { SecureContextOptions } from 'node:tls';
@@ -97,6 +98,11 @@ export class Logins {
     const { facts, isCurrent } = found;
     if (!facts.canLogIn)
       throw new ClientError('28000', `role "${query.user}" is not permitted to log in`);
+    if (facts.isOversized)
+      throw new ClientError(
+        '54000',
+        `the settings of the role or database exceed ${SETTINGS_MEGABYTES} MB: connect to a member directly, and reset them with ALTER ROLE or ALTER DATABASE`,
+      );
     // A pool takes the server's refusal for a sign that it has to share its other connections.
     // The agent's check opens a connection of its own, and the server's refusal is no fault of the router.
     const isCheck = parameters.get('application_name') === CHECK_APPLICATION && facts.monitors;
