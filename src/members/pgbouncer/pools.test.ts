@@ -89,7 +89,7 @@ test.for([
       ],
     });
     const renewsAt = (second: number) => isRenewed === true && second % each === 0;
-    const found = await secondsOf(/^SET query_wait_timeout = \d/, ended[0] ?? 40, shown, renewsAt);
+    const found = await secondsOf(/^SET query_wait_timeout = \d/, ended[0] ?? 100, shown, renewsAt);
     expect(found).toEqual(ended);
   },
 );
