@@ -1,4 +1,4 @@
-/** Any role can store a gigabyte with ALTER ROLE … SET, so pg_db_role_setting is never read whole. */
+/** Any role can store a gigabyte with ALTER ROLE … SET, so reading pg_db_role_setting needs a limit. */
 
 export const SETTINGS_MEGABYTES = 1;
 const BYTES = SETTINGS_MEGABYTES * 2 ** 20;

@@ -155,7 +155,8 @@ from (select pg_is_in_recovery() as recovery) r, ${BACKENDS} a`;
 const OBSERVE_MS = 2_000;
 /**
  * Any role can make its own settings huge, once in each database. The server does not interrupt their
- * conversion to JSON, so questions that timed out would pile up. Larger ones get no warnings.
+ * conversion to JSON, so questions that timed out would pile up. A row above this size is left
+ * out, and `status` does not warn of its settings.
  */
 const STORED_SETTINGS_BYTES = 8_192;
 const SETTING_CHARACTERS = 1_000;
