@@ -21,6 +21,7 @@ import { agentOn, createVisits, machineWith, undisturbed, visitsAt } from './sup
 import { Writer } from './support/writer.ts';
 
 const RELEASES = [
+  { commit: '3e194bf2', release: '0.6.0', hasRouter: true, canGoBack: true },
   { commit: '1d956de4', release: '0.5.0', hasRouter: true, canGoBack: true },
   { commit: 'b3f195a2', release: '0.4.0', hasRouter: true, canGoBack: true },
   { commit: '766d79d2', release: '0.3.0', hasRouter: true, canGoBack: true },

@@ -5,7 +5,7 @@ import { PgorbitError, type ErrorReport } from '../system/errors.ts';
  * The release of this program. It is not read from package.json, which an installation replaces
  * while agents are running.
  */
-export const RELEASE = '0.6.0';
+export const RELEASE = '0.7.0';
 
 /** The release of an agent that reports none. */
 export const FIRST_RELEASE = '0.1.0';

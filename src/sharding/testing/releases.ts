@@ -5,7 +5,14 @@ import { REFUSED } from './answer.ts';
 import { forPsql, type SideBySide } from './side-by-side.ts';
 import type { TestShards } from './test-shards.ts';
 
-export const RELEASES = ['e0737a87', '6e4bce50', '766d79d2', 'b3f195a2', '1d956de4'] as const;
+export const RELEASES = [
+  'e0737a87',
+  '6e4bce50',
+  '766d79d2',
+  'b3f195a2',
+  '1d956de4',
+  '3e194bf2',
+] as const;
 export type Release = (typeof RELEASES)[number];
 
 /** Starts a cluster with the coordinator and the catalogs of the sources in `folder`. */
