@@ -185,8 +185,8 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     expect(Number(next)).toBeGreaterThan(Number(most));
   });
 
-  test('`--at latest` has every transfer, and `status` shows the range', async () => {
-    const { said, at } = await restore('--at', 'latest');
+  test('a restore without a target has every transfer, and `status` shows the range', async () => {
+    const { said, at } = await restore();
     expect(said).toMatch(/the failover of dn2 .* can hold partial transactions/);
     await audit(at, load!.acknowledged);
     expect(await runAt(at, "select count(*) from pgxc_node where node_type = 'D'")).toEqual([
@@ -220,11 +220,11 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await audit(at, []);
   });
 
-  test('a restore without a target warns of later moments, and one before all marks is refused', async () => {
+  test('`--at end` gives the moment of the backup, and a time before all marks is refused', async () => {
     const refused = await cluster.cli('restore', '--as', 'early', '--at', '1 hour ago');
     expect(refused.stderr).toContain('no consistent moment was marked before');
-    const { said, at } = await restore();
-    expect(said).toContain('`--at latest` also restores the commits up to');
+    const { said, at } = await restore('--at', 'end');
+    expect(said).not.toContain('the last consistent moment');
     await audit(at, []);
   });
 

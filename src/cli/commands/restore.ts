@@ -68,7 +68,7 @@ export const define: Define = (command) => {
     .option('--discard', 'delete the data that restores in place have kept')
     .option(
       '--at <target>',
-      "a time ('2026-11-21 11:30:00+01', '10 minutes ago'), a WAL position, a transaction ('xid 1234', 'before xid 1234'), the name of a restore point, end for the end of the backup, or latest (default: latest, but end for a sharded cluster)",
+      "a time ('2026-11-21 11:30:00+01', '10 minutes ago'), a WAL position, a transaction ('xid 1234', 'before xid 1234'), the name of a restore point, end for the end of the backup, or latest (default: latest)",
     )
     .formerly('to');
   beforeOption(command, 'at', 'to', 'timeline', 'undo', 'discard')

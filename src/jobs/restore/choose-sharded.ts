@@ -29,7 +29,7 @@ const whySkipped = ({ mark, why }: NonNullable<Search['skipped']>): string =>
 
 const unreachable = (message: string): PgorbitError =>
   new PgorbitError('target-unreachable', message, {
-    hint: '`pgorbit status` shows what can be restored; without --at, a backup is restored to its own moment',
+    hint: '`pgorbit status` shows what can be restored; `--at end` restores a backup to its own moment',
   });
 
 /**
@@ -42,14 +42,13 @@ export async function chooseSharded(
   parts: Parts,
   {
     backup,
-    to,
+    to = 'latest',
     timeline,
   }: { backup: string; to?: string | undefined; timeline?: number | undefined },
   plain: Target | null,
 ): Promise<Choice> {
   const [gtm] = parts;
   const isNamed = backup !== 'latest';
-  if (to === undefined) return atEnd(control, parts, isNamed, null);
   const isMarked = timeline === undefined && (await hasMarks(gtm.system));
   const barrier = isMarked && plain === null ? await findBarrier(gtm.system, to) : null;
   if (barrier !== null) return atTime(control, parts, isNamed, timeOf(barrier), barrier);
@@ -114,30 +113,17 @@ async function atTime(
   return { ...atMark(progress, found), asked: target };
 }
 
-/** @param target null if none was named */
 async function atEnd(
   { progress }: Control,
   parts: Parts,
   isNamed: boolean,
-  target: Extract<Target, { kind: 'latest' | 'end' }> | null,
+  target: Extract<Target, { kind: 'latest' | 'end' }>,
 ): Promise<Choice> {
-  const { info } = parts[0];
   const ofBackup = atBackup(parts);
   // A backup that is named has all its WAL.
-  if (!isNamed)
-    for (const { system } of parts) await targetIn(system, 'latest', target ?? { kind: 'latest' });
-  if (target?.kind === 'end' || target?.timeline !== undefined) return ofBackup;
-  const search = findMark(parts, isNamed, { kind: 'latest' });
-  if (target === null) {
-    // The backup needs neither marks nor an archive.
-    const { found = null } = (await search.catch(() => null)) ?? {};
-    if (found !== null)
-      progress.warn(
-        `this is the moment of backup ${info.label}; \`--at latest\` also restores the commits up to ${formatTime(found.mark.at)}`,
-      );
-    return ofBackup;
-  }
-  const { found, skipped, beyondGap } = await search;
+  if (!isNamed) for (const { system } of parts) await targetIn(system, 'latest', target);
+  if (target.kind === 'end' || target.timeline !== undefined) return ofBackup;
+  const { found, skipped, beyondGap } = await findMark(parts, isNamed, target);
   if (beyondGap !== null) progress.warn(whySkipped(beyondGap));
   else if (skipped !== null && skipped.mark.at - (found?.mark.at ?? 0) > ARCHIVING_MS)
     progress.warn(whySkipped(skipped));

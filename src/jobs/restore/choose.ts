@@ -34,7 +34,7 @@ import type { NamedRepository } from '../../model/restore.ts';
 export interface Wanted {
   /** The label of a backup, or `latest`. */
   backup: string;
-  /** The target. Default: `latest`, but for a sharded cluster the moment of the backup. */
+  /** The target. Default: `latest`. */
   to?: string | undefined;
   timeline?: number | undefined;
   /** In place of the last two: the ID of a mistake. */
