@@ -57,6 +57,9 @@ const ownSection = ({ user, keyring }: CephPool): string =>
     // At this level each request is logged, with the sender's address and its OSD map.
     'debug_ms = 1',
     'rbd_cache = false',
+    // Only a primary OSD orders reads with the writes of a client that is being fenced. From Ceph 20
+    // on, this overrides the image's own policy. Earlier releases ignore it.
+    'rados_replica_read_policy = default',
     // After a timeout, a write could still arrive behind a later one.
     'rados_osd_op_timeout = 0',
     'rados_mon_op_timeout = 0',
