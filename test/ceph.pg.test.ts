@@ -139,7 +139,7 @@ describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000
   test('replaces the overlay of a replica whose snapshot is retired, on an image that somebody has grown', async () => {
     const { ceph, cluster, image, ask } = await up(() => ({ replicas: 1 }));
     const [snapshot] = await snapshotsOf(ceph, cluster.name);
-    await ceph.admin('rbd', 'resize', image, '--size', '3G');
+    await ceph.admin('rbd', 'resize', image, '--size', '3000000001B');
     await cluster.must('restart');
     const register = `pgorbit.${cluster.name}.main`;
     await ceph.admin('rados', '--pool', 'databases', 'rmomapkey', register, `snapshot ${snapshot}`);

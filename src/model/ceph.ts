@@ -15,6 +15,12 @@ export type CephPool = TypeOf<typeof cephPool>;
 /** Names of clusters and groups contain no dot. */
 export const imageName = (cluster: string, group: string): string => `${cluster}.${group}`;
 
+const MB = 2 ** 20;
+
+/** The size of a member's device. RBD takes any number of bytes, but QEMU and XFS need whole blocks. */
+export const deviceSize = (wanted: number, ofImage: number): number =>
+  Math.ceil(Math.max(wanted, ofImage) / MB) * MB;
+
 /** A client of Ceph that may write to the image, by the address that a blocklist names. */
 export const imageWriter = object({ term: number, address: text });
 

@@ -92,7 +92,8 @@ step('a failover keeps a commit that only the image has', async () => {
 });
 
 step('`volume grow` enlarges it, and `volume reclaim --reclone` frees old snapshots', async () => {
-  await cluster.must('volume', 'grow', 'main', '--size', '3GB');
+  // This is no whole number of sectors.
+  await cluster.must('volume', 'grow', 'main', '--size', '2.9GB');
   await expect.poll(async () => (await volumeOf('status')).bytes.total, WAIT).toBeGreaterThan(3e9);
   const [oldest] = await snapshotsOf(ceph, 'test');
   await cluster.must('volume', 'reclaim', '--reclone');

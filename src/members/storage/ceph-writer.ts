@@ -1,6 +1,6 @@
 /** Attaches a group's image for writing, by the steps of volume/ceph/fence.ts. */
 import type { Place } from '../../common/place.ts';
-import type { WriterRequest } from '../../model/ceph.ts';
+import { deviceSize, type WriterRequest } from '../../model/ceph.ts';
 import { allEnded } from '../../system/all-ended.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
@@ -46,10 +46,10 @@ export class ImageWriter {
   async attach(makeWay: () => Promise<void>, signal: AbortSignal): Promise<void> {
     const { place, machine, orders, open, target, detach } = this.#parts;
     const { goal, term, ceph } = orders();
-    const { size, writers } = ceph!;
+    const { size: wanted, writers } = ceph!;
     if (this.#failed !== null && machine.clock.now() < this.#failed.until) throw this.#failed.error;
     const image = open(signal);
-    if (goal.kind === 'create') await provideImage(image, place.clusterId, size);
+    if (goal.kind === 'create') await provideImage(image, place.clusterId, deviceSize(wanted, 0));
     const isRetry = this.#isFencing;
     this.#isFencing = true;
     const [info, metadata, fence] = await allEnded([
@@ -60,6 +60,7 @@ export class ImageWriter {
     this.#isFencing = false;
     if (info === null) throw notTheImage(image);
     await restoreSettings(image, metadata);
+    const size = deviceSize(wanted, info.size);
     if (info.size < size) await image.grow(size);
     await makeWay();
     signal.throwIfAborted();

@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path';
 import { holdingOf } from '../../common/place.ts';
 import { formatBytes } from '../../common/units.ts';
 import type { ClientPurpose, Marker } from '../../contract/member-files.ts';
-import { imageName, type OverlayReport, type WriterRequest } from '../../model/ceph.ts';
+import { deviceSize, imageName, type OverlayReport, type WriterRequest } from '../../model/ceph.ts';
 import type { DiskSpace } from '../../model/disk.ts';
 import type { MemberProblem, MemberReport } from '../../model/report.ts';
 import type { KeptFolder } from '../../model/restore.ts';
@@ -198,7 +198,7 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
     const [{ snapshot }, image] = [this.#overlay, this.#open(signal)];
     const [register, info] = await allEnded([Register.read(image), image.info()]);
     // The image is larger after a take-over with an old manifest.
-    const size = Math.max(this.#ceph.size, info?.size ?? 0);
+    const size = deviceSize(this.#ceph.size, info?.size ?? 0);
     register.requireOwner(clusterId);
     if (!register.isReadable(snapshot)) return this.#dropOverlay(`its snapshot has been removed`);
     await this.#detach(false);
