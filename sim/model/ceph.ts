@@ -83,6 +83,7 @@ export function imageFor(caller: Caller, signal?: AbortSignal): RbdImage {
     removeEntry: (entry) => write(() => ceph.register.delete(entry)),
     info: () => read(() => (ceph.size === null ? null : { id: ID, size: ceph.size })),
     create: (size) => write(() => (ceph.size ??= size)),
+    hasObject: () => read(() => true),
     isBlank: () => read(() => ceph.isBlank),
     metadata: () => read(() => ({ ...ceph.metadata })),
     setMetadata: (key, value) => write(() => (ceph.metadata[key] = value)),
@@ -195,6 +196,9 @@ export function cephOf(agent: ModelAgent): Machine['ceph'] {
         clientAt(folder)!.purpose = purpose;
       },
       backlogOf: (folder) => (clientAt(folder)?.state === 'hangs' ? 0 : null),
+      // The model has neither keys nor single requests.
+      requestsOf: async () => null,
+      keyDigestOf: async () => undefined,
       isStopped: (folder) => clientAt(folder)?.process.frozen === true,
     },
     overlays: {

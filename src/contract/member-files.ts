@@ -96,6 +96,8 @@ export const CLIENT_PURPOSE = format({
     fenced: list(text),
     /** Whether the folder in the image may be looked at as the member's own. */
     isSettled: boolean,
+    /** A hash of the user and the key that the client has read at its start. */
+    keyDigest: optional(text),
   }),
 });
 export type ClientPurpose = Decoded<typeof CLIENT_PURPOSE>;

@@ -3,7 +3,7 @@
  * folder, on one address and on free ports.
  */
 import { randomUUID } from 'node:crypto';
-import { chmod, mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { CephPool } from '../../src/model/ceph.ts';
 import { commandOf, identify, isAlive, sendSignal } from '../../src/system/proc.ts';
@@ -156,6 +156,15 @@ export class TestCeph {
     await chmod(this.keyring, 0o600);
     await this.admin('ceph', 'osd', 'pool', 'create', pool, '16', '16');
     await this.admin('rbd', 'pool', 'init', pool);
+  }
+
+  /** As `ceph auth rotate`, which Ceph 16 lacks, with the new key put into the keyring at once. */
+  async rotateKey(): Promise<void> {
+    const [{ pool, user }, file] = [this.pool, `${this.keyring}.new`];
+    const caps = ['--cap', 'mon', 'profile rbd', '--cap', 'osd', `profile rbd pool=${pool}`];
+    await this.#run('ceph-authtool', file, '-C', '--gen-key', `--name=client.${user}`, ...caps);
+    await this.admin('ceph', 'auth', 'import', '-i', file);
+    await rename(file, this.keyring);
   }
 
   /** @param name such as `osd.0` */

@@ -91,10 +91,38 @@ step('a failover keeps a commit that only the image has', async () => {
   expect(await ask('table notes', 'n2')).toBe('not streamed');
 });
 
+const withOldKey = async (): Promise<string[]> =>
+  (await cluster.group()).members.flatMap(({ name, pendingRestart }) =>
+    pendingRestart.includes("Ceph's key") ? name : [],
+  );
+
+step("the status names the members that have Ceph's old key, until their `restart`", async () => {
+  await ceph.rotateKey();
+  await expect.poll(withOldKey, WAIT).toEqual(['n1', 'n2', 'n3']);
+  await cluster.must('restart', 'n2');
+  expect(await withOldKey()).toEqual(['n1', 'n3']);
+});
+
+step('a client that Ceph has locked out is fenced and replaced', async () => {
+  const { primary } = await cluster.group();
+  const stuck = await clientOf(cluster, primary!);
+  // The monitor refuses the old key, so its clients never learn where the OSD is now.
+  for (const daemon of ['mon.a', 'osd.0']) {
+    await ceph.signal('SIGKILL', daemon);
+    await ceph.startDaemon(daemon);
+  }
+  await expect.poll(() => cluster.story(), WAIT).toContain('its client of Ceph is stuck');
+  await expect.poll(() => blocklistOf(ceph), WAIT).toMatchObject({ [stuck.address]: 10 });
+  await healthy(cluster);
+  await ask("update notes set note = 'not streamed'");
+  expect(await cluster.story()).not.toMatch(/n2.*its client of Ceph is stuck/);
+});
+
 step('`volume grow` enlarges it, and `volume reclaim --reclone` frees old snapshots', async () => {
   // This is no whole number of sectors.
   await cluster.must('volume', 'grow', 'main', '--size', '2.9GB');
   await expect.poll(async () => (await volumeOf('status')).bytes.total, WAIT).toBeGreaterThan(3e9);
+  expect(await withOldKey()).toEqual([]);
   const [oldest] = await snapshotsOf(ceph, 'test');
   await cluster.must('volume', 'reclaim', '--reclone');
   await expect.poll(() => snapshotsOf(ceph, 'test'), WAIT).not.toContain(oldest);

@@ -143,7 +143,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       pendingRestart: [
         ...(member.observer.settings.value?.pendingRestart ?? []),
         ...(member.observation !== null && member.wal.isMisplaced ? ['wal'] : []),
-        ...(member.observation !== null && member.storage.image?.isTooSmall ? ['size'] : []),
+        ...(member.observation === null ? [] : (member.storage.image?.outdated ?? [])),
       ],
       reloads: this.facts?.reloads ?? null,
       check: member.copies.check,

@@ -14,7 +14,7 @@ import { compareProblems, type Finding } from './problems.ts';
 import { StallJudge } from './standstill.ts';
 
 const ON_CEPH =
-  'its disk is on Ceph, so look at `ceph health detail`; commits continue by themselves';
+  'its disk is on Ceph, so look at `ceph health detail`; commits continue when Ceph serves them';
 
 /** The interval between two looks: normally, and during a standstill. */
 const EVERY_MS = 500;

@@ -16,6 +16,7 @@ import { poolIsFull } from '../../volume/ceph/programs.ts';
 import { Register } from '../../volume/ceph/register.ts';
 import type { Orders } from '../orders.ts';
 import { compareProblems, type Finding } from '../postgres/problems.ts';
+import { StuckClient } from './ceph-stuck.ts';
 import { ImageUpkeep } from './ceph-upkeep.ts';
 import type { StorageEnvironment } from './folders.ts';
 import type { User } from './storage.ts';
@@ -27,6 +28,7 @@ const BAD_ANSWERS = 2;
 /** After an outage, a replica is no candidate until the primary must have found Ceph again, too. */
 const HOLD_DOWN_MS = 10_000;
 const SLOW_MS = 3_000;
+const ASK_CLIENT_MS = 2_000;
 /** Each try makes a new OSD map. */
 const TRY_FENCE_MS = 3_600_000;
 const MB = 2 ** 20;
@@ -49,6 +51,7 @@ interface CephFacts {
   /** Why the last requests of this machine have failed. */
   failure: ErrorReport | null;
   isClientStopped: boolean;
+  isClientStuck: boolean;
   /** Whether the member's own requests have waited for some seconds. */
   isWaiting: boolean;
   /** The name of the pool, if that is full. */
@@ -57,7 +60,7 @@ interface CephFacts {
 
 /** Pure. */
 function judgeCeph(facts: CephFacts): Finding | null {
-  const { isWriter, failure, isClientStopped, isWaiting, fullPool } = facts;
+  const { isWriter, failure, isClientStopped, isClientStuck, isWaiting, fullPool } = facts;
   const warn = (
     code: 'storage-silent' | 'storage-slow' | 'storage-full' | 'fence-unavailable',
     message: string,
@@ -76,6 +79,12 @@ function judgeCeph(facts: CephFacts): Finding | null {
       "Ceph's client has been stopped by a signal",
       'send SIGCONT to its qemu-nbd and nbdfuse',
     );
+  if (isClientStuck)
+    return warn(
+      'storage-silent',
+      "its client of Ceph is stuck: Ceph serves a new client, but not the member's own",
+      'the client is replaced, unless the cluster is paused',
+    );
   if (isWaiting && fullPool !== null) {
     const { message, hint } = poolIsFull(fullPool);
     return warn('storage-full', message, hint);
@@ -88,7 +97,7 @@ function judgeCeph(facts: CephFacts): Finding | null {
   return warn(
     'storage-slow',
     'Ceph answers, but requests for the image wait',
-    '`ceph health detail` names slow OSDs and inactive placement groups; the requests continue by themselves',
+    '`ceph health detail` names slow OSDs and inactive placement groups; a client that still waits when Ceph serves others is replaced',
   );
 }
 
@@ -111,10 +120,14 @@ export class CephWatch {
   readonly #of: Watched;
   readonly #user: User;
   readonly #upkeep: ImageUpkeep;
+  readonly #stuck: StuckClient;
   readonly #stopped = new AbortController();
   readonly #running = new Set<string>();
   #cancel: () => void;
   #probeAt = 0;
+  #askClientAt = 0;
+  /** The address of the client, if Ceph has accepted another key from this machine at the last try. */
+  #withOldKey: string | null = null;
   #failure: { error: ErrorReport; times: number; at: number } | null = null;
   #tryFenceAt = 0;
   #mayNotFence: ErrorReport | null = null;
@@ -127,6 +140,7 @@ export class CephWatch {
     this.#of = of;
     this.#user = user;
     this.#upkeep = new ImageUpkeep(machine.clock);
+    this.#stuck = new StuckClient(machine.clock);
     this.#cancel = machine.clock.after(0, () => this.#tick());
   }
 
@@ -135,8 +149,13 @@ export class CephWatch {
     this.#stopped.abort();
   }
 
+  /** Whether a new client would have another key, which works. */
+  hasOldKey(purpose: ClientPurpose | null): boolean {
+    return purpose?.address === this.#withOldKey;
+  }
+
   #tick(): void {
-    const { environment, folder } = this.#of;
+    const { environment, folder, orders } = this.#of;
     const { clock, attachments, ceph } = environment.machine;
     this.#cancel = clock.after(WATCH_MS, () => this.#tick());
     const [{ is }, purpose] = [attachments.stateOf(folder), ceph.clients.purposeOf(folder)];
@@ -147,8 +166,13 @@ export class CephWatch {
     const waitedMs = clock.now() - this.#backlog.since + (is === 'silent' ? SLOW_MS : 0);
     const isWaiting = waitedMs >= SLOW_MS;
     if (is === 'ended') this.#user.wake();
-    if (isWaiting && purpose !== null && this.#isUseless(purpose, waitedMs))
+    const isClientStuck = purpose?.address === this.#stuck.address;
+    // That is a crash of the member. Whoever attaches the image next fences this client.
+    const isGivenUp = isClientStuck && orders().pause === undefined;
+    if (isGivenUp || (isWaiting && purpose !== null && this.#isUseless(purpose, waitedMs)))
       this.#begin('disconnecting', () => attachments.disconnect(folder));
+    if (purpose !== null && clock.now() >= this.#askClientAt)
+      this.#begin('asking the client', () => this.#askClient(purpose, isWriter && isWaiting));
     if (clock.now() >= this.#probeAt)
       this.#begin('asking Ceph', () => this.#probe(purpose, isWaiting));
     if (is === 'working' || is === 'silent')
@@ -159,6 +183,7 @@ export class CephWatch {
       isWriter,
       failure: times >= BAD_ANSWERS ? error : this.#mayNotFence,
       isClientStopped: isWaiting && ceph.clients.isStopped(folder),
+      isClientStuck,
       isWaiting,
       fullPool: this.#fullPool,
     });
@@ -185,14 +210,26 @@ export class CephWatch {
       .finally(() => this.#running.delete(what));
   }
 
+  async #askClient({ address }: ClientPurpose, isWriterWaiting: boolean): Promise<void> {
+    const { environment, folder, orders, open } = this.#of;
+    const { clock, ceph } = environment.machine;
+    const requests = ceph.clients.isStopped(folder) ? null : await ceph.clients.requestsOf(folder);
+    const look = { address, requests, isWriterWaiting };
+    await this.#stuck.check(look, open(this.#stopped.signal), stallTimeoutOf(orders().spec));
+    this.#askClientAt = clock.now() + ASK_CLIENT_MS;
+  }
+
   async #probe(purpose: ClientPurpose | null, isWaiting: boolean): Promise<void> {
     const { place, environment, orders, open } = this.#of;
-    const { clock } = environment.machine;
+    const { clock, ceph } = environment.machine;
     const isWriter = purpose !== null && purpose.snapshot === undefined;
     const image = open(this.#stopped.signal);
     const { timeoutMs } = PROBE;
     try {
+      const keyDigest = await ceph.clients.keyDigestOf(orders().ceph!.pool);
       const register = new Register(image.name, await image.entries({ timeoutMs }));
+      const isOld = purpose?.keyDigest && keyDigest && purpose.keyDigest !== keyDigest;
+      this.#withOldKey = isOld ? purpose.address : null;
       if (orders().systemIdentifier !== null) register.requireOwner(place.clusterId);
       // Its client has been blocklisted, but notices only when it needs a page that the overlay lacks.
       if (purpose?.snapshot !== undefined && !register.isReadable(purpose.snapshot))
@@ -217,11 +254,12 @@ export class CephWatch {
             register,
             purpose,
             orders().ceph!.snapshots,
-            environment.machine.ceph.clients.counterOf(this.#of.folder, purpose.address),
+            ceph.clients.counterOf(this.#of.folder, purpose.address),
           ),
         );
     } catch (error) {
       if (this.#stopped.signal.aborted) return;
+      if (hasCode(error, 'permission')) this.#withOldKey = null;
       const times = (this.#failure?.times ?? 0) + 1;
       this.#failure = { error: toReport(error), times, at: clock.now() };
       const isUrgent = times < BAD_ANSWERS || hasCode(error, 'host-unreachable');

@@ -99,10 +99,15 @@ export class ImageWriter {
     const { clients } = machine.ceph;
     const target = this.#parts.target();
     const client = await clients.start(target);
-    const { address } = client;
+    const { address, keyDigest } = client;
     requireNewMap(fence, client);
     const request = { address, term: fence.term, fenced: fence.addresses };
-    await clients.notePurpose(target.folder, { ...request, size, isSettled: false });
+    await clients.notePurpose(target.folder, {
+      ...request,
+      size,
+      isSettled: false,
+      ...(keyDigest && { keyDigest }),
+    });
     await this.#recordInConsensus(request, signal);
     const [register, watchers] = await allEnded([
       recordWriter(image, fence, address),

@@ -129,9 +129,10 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
       const isActive = goal.kind === 'follow' || goal.kind === 'primary';
       // The orderly restart that enlarges it waits for healthy members, which a full one never is.
       const isFull = (this.#watch.space?.freeBytes ?? Infinity) < FULL_BYTES;
+      const isDue = user.runs() ? isFull && this.#isTooSmall : this.outdated.length > 0;
       if (this.#holdsImage && isReplaced && user.isCurrent() && purpose.term <= term)
         await this.#detach(false);
-      else if (isActive && (isFull || !user.runs()) && this.isTooSmall && user.isCurrent()) {
+      else if (isActive && isDue && user.isCurrent()) {
         if (user.runs()) user.expectExit();
         await this.#detach(true);
       } else return purpose.isSettled ? null : this.#absence;
@@ -208,10 +209,10 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
         ...this.#target(),
         overlay: { file: overlayFile(homeDir, snapshot), snapshot },
       };
-      const { address } = await clients.start(target);
+      const { address, keyDigest } = await clients.start(target);
       const { term } = this.#claim;
       const purpose = { address, snapshot, size, term, fenced: [], isSettled: true };
-      await clients.notePurpose(this.#folder, purpose);
+      await clients.notePurpose(this.#folder, { ...purpose, ...(keyDigest && { keyDigest }) });
       if (!(await recordReader(image, { snapshot, address })))
         throw new PgorbitError('volume-failed', 'its snapshot has been removed');
       await clients.mount(this.#folder, target.user, (name) => name === 'member');
@@ -280,8 +281,13 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
     return purpose?.isSettled && purpose.snapshot === undefined ? purpose.term : null;
   }
 
-  get isTooSmall(): boolean {
+  get #isTooSmall(): boolean {
     return (this.#purpose?.size ?? Infinity) < this.#ceph.size;
+  }
+
+  get outdated(): string[] {
+    const hasOldKey = this.#watch?.hasOldKey(this.#purpose) ?? false;
+    return [...(this.#isTooSmall ? ['size'] : []), ...(hasOldKey ? ["Ceph's key"] : [])];
   }
 
   get report(): Pick<MemberReport, 'writer' | 'overlay'> {

@@ -52,8 +52,8 @@ export interface Room {
 export interface GroupImage {
   /** The term in which the member has attached the image; null until settle(), and for a replica. */
   readonly term: number | null;
-  /** Whether the attachment is smaller than the volume's `size`. It is renewed before a start. */
-  readonly isTooSmall: boolean;
+  /** What has changed since the attachment: `size`, or Ceph's key. It is renewed before a start. */
+  readonly outdated: readonly string[];
   readonly report: Pick<MemberReport, 'writer' | 'overlay'>;
   /**
    * Fences all earlier writers, and attaches the image in place of the overlay, whose file remains.

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { identityIn } from './client.ts';
 import { osdMapOf } from './image.ts';
+import { keyIn } from './key.ts';
 import { explainCeph, Missing } from './programs.ts';
 import { Register } from './register.ts';
 import { sharedSnapshot } from './snapshots.ts';
@@ -58,6 +59,16 @@ it('an OSD map is read although Ceph 18.2.4 has written numbers that JSON lacks'
   const dump =
     '{"epoch":7,"blocklist":{},"pools":[{"pool_name":"p","flags_names":"full","min_size":2,"score_acting":inf,"score_stable":-nan}]}';
   expect(osdMapOf(dump, 'p', 0)).toMatchObject({ epoch: 7, isFull: true, minSize: 2 });
+});
+
+it("a keyring gives the user's own key, whatever else it has", () => {
+  const keyring =
+    '[client.u]\n\tcaps mon = "profile rbd"\n\tkey = AQu/+==\n[client.u2]\n\tkey = AQ2==\n';
+  expect(['u', 'u2', 'u3'].map((user) => keyIn(keyring, user))).toEqual([
+    'AQu/+==',
+    'AQ2==',
+    undefined,
+  ]);
 });
 
 describe('a register', () => {

@@ -26,6 +26,7 @@ import { mountAttachment, noted, startClient } from '../network/attachment.ts';
 import { withoutNewFeatures } from '../network/xfs-features.ts';
 import type { CounterFile } from './counter.ts';
 import type { ClientIdentity } from './fence.ts';
+import { keyDigestOf } from './key.ts';
 import { requireMeansForCeph } from './needs.ts';
 
 /** Commits wait for Ceph however long it takes. The agent ends a client that has to go. */
@@ -77,15 +78,43 @@ export function identityIn(log: string): ClientIdentity | null {
   return address === undefined ? null : { address, epoch: Number(epoch) };
 }
 
+/** A request that the client has for an OSD, and that has not been answered. */
+export interface PendingRequest {
+  id: number;
+  object: string;
+  isWatch: boolean;
+}
+
+/** Reads the answer to `objecter_requests`. The oldest comes first. Pure. */
+export function requestsIn(answer: string): PendingRequest[] {
+  const { ops } = JSON.parse(answer) as {
+    ops: { tid: number; object_id: string; osd_ops: string[] }[];
+  };
+  return ops
+    .map(({ tid, object_id, osd_ops }) => ({
+      id: tid,
+      object: object_id,
+      isWatch: osd_ops.some((one) => one.startsWith('watch')),
+    }))
+    .toSorted((a, b) => a.id - b.id);
+}
+
 /** Sends a command to librados in qemu-nbd. The path through /proc is short enough for a socket. */
-function administer(folder: string, command: Record<string, unknown>): Promise<void> {
+function administer(folder: string, command: Record<string, unknown>): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect(`/proc/${noted(folder, 'pid')}/cwd/private/admin`);
     const fail = (): void =>
       reject(new PgorbitError('host-unreachable', "Ceph's client does not answer"));
     socket.setTimeout(ADMIN_MS, () => socket.destroy());
     socket.on('error', fail).on('close', fail);
-    socket.once('data', () => (resolve(), socket.destroy()));
+    let answer = Buffer.alloc(0);
+    socket.on('data', (data: Buffer) => {
+      answer = Buffer.concat([answer, data]);
+      // It begins with its length.
+      if (answer.length < 4 || answer.length < 4 + answer.readUInt32BE()) return;
+      resolve(answer.toString('utf8', 4));
+      socket.destroy();
+    });
     socket.write(`${JSON.stringify(command)}\0`);
   });
 }
@@ -99,8 +128,10 @@ export const CEPH_CLIENTS = {
     overlay,
     logFile,
     user,
-  }: ClientTarget): Promise<ClientIdentity> {
+  }: ClientTarget): Promise<ClientIdentity & Pick<ClientPurpose, 'keyDigest'>> {
     await requireMeansForCeph(pool, user);
+    // If the key is replaced right now, the client counts as having the former one.
+    const keyDigest = await keyDigestOf(pool);
     await mkdir(folder, { recursive: true });
     await mkdir(join(folder, 'private'), { mode: 0o700 });
     // Ceph takes the name of its cluster, and so that of the keyring, from the name of this file.
@@ -132,7 +163,7 @@ export const CEPH_CLIENTS = {
     const identity = identityIn(await readFile(join(folder, 'private', 'log'), 'utf8'));
     // The log is in memory.
     await administer(folder, { prefix: 'config set', var: 'log_to_file', val: ['false'] });
-    if (identity !== null) return identity;
+    if (identity !== null) return { ...identity, ...(keyDigest && { keyDigest }) };
     throw new PgorbitError('program-missing', "Ceph's client has not logged its address", {
       hint: 'pgorbit does not know this release of Ceph',
     });
@@ -197,6 +228,14 @@ export const CEPH_CLIENTS = {
       return null;
     }
   },
+
+  /** Null if the client does not answer. */
+  requestsOf: (folder: string): Promise<PendingRequest[] | null> =>
+    administer(folder, { prefix: 'objecter_requests', format: 'json' })
+      .then(requestsIn)
+      .catch(() => null),
+
+  keyDigestOf,
 
   /** Whether a signal has stopped one of the client's processes. */
   isStopped: (folder: string): boolean =>

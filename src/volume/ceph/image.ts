@@ -27,6 +27,7 @@ export interface RbdImage {
   create(size: number): Promise<void>;
   /** Never shrinks the image, however late the command is. */
   grow(size: number): Promise<void>;
+  hasObject(object: string, options?: CallOptions): Promise<boolean>;
   /** Whether nothing has been written to the first block of the image with this ID. */
   isBlank(id: string): Promise<boolean>;
   /** The bytes that the image and its snapshots take, before replication. It asks for each object. */
@@ -85,6 +86,8 @@ export function openImage(pool: CephPool, image: string, signal?: AbortSignal): 
     JSON.parse((await call('rbd', [...args, '--format=json'], options)) || '{}') as T;
   const osdMap = async (options?: CallOptions): Promise<OsdMap> =>
     osdMapOf(await call('ceph', ['osd', 'dump', '--format=json'], options), pool.pool, Date.now());
+  const hasObject = (object: string, options?: CallOptions): Promise<boolean> =>
+    rados(['stat', object], options).then(() => true, ifMissing(false));
   /** A write to a full pool waits. */
   const explainWait = async (failure: unknown): Promise<never> => {
     const map = hasCode(failure, 'host-unreachable')
@@ -116,8 +119,8 @@ export function openImage(pool: CephPool, image: string, signal?: AbortSignal): 
         `--data-pool=${pool.pool}`,
       ]),
     grow: (size) => change(['resize', name, `--size=${size}B`, '--no-progress']),
-    isBlank: (id) =>
-      rados(['stat', `rbd_data.${id}.${'0'.repeat(16)}`]).then(() => false, ifMissing(true)),
+    hasObject,
+    isBlank: async (id) => !(await hasObject(`rbd_data.${id}.${'0'.repeat(16)}`)),
     async storedBytes(options) {
       type Usage = { images: { used_size: number }[] };
       const { images } = await ask<Usage>(['du', name, '--exact'], options);

@@ -1,13 +1,12 @@
 /** What a host needs for a volume on Ceph. */
 import { execFile } from 'node:child_process';
 import type { CephPool } from '../../model/ceph.ts';
-import { allEnded } from '../../system/all-ended.ts';
 import { messageOf, PgorbitError } from '../../system/errors.ts';
 import type { OsUser } from '../../system/os-user.ts';
 import { partChangedBy } from '../../system/paths/exposure.ts';
 import { readFile } from '../../system/paths/fs.ts';
 import { requireMeansTo } from '../network/needs.ts';
-import { callCeph } from './programs.ts';
+import { keySourcesOf } from './key.ts';
 
 /**
  * Root's programs read the configuration, which can name libraries to load.
@@ -41,14 +40,8 @@ export async function requireMeansForCeph(
  */
 export async function requireSecretKey(pool: CephPool, postgres: OsUser | null): Promise<void> {
   if (postgres === null) return;
-  const setting = async (name: string): Promise<string> =>
-    (await callCeph(pool, 'ceph-conf', ['--show-config-value', name])).trim();
-  const [keyrings, keyfile, key] = await allEnded([
-    setting('keyring'),
-    setting('keyfile'),
-    setting('key'),
-  ]);
-  for (const file of [...keyrings.split(/[,;\s]+/), keyfile, key && pool.conf].filter(Boolean))
+  const { keyrings, keyfile, key } = await keySourcesOf(pool);
+  for (const file of [...keyrings, keyfile, key && pool.conf].filter(Boolean))
     if (await isReadableBy(postgres, file))
       throw new PgorbitError(
         'unsafe',
