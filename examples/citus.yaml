@@ -17,7 +17,6 @@ groups:
   # The gtm is Citus's coordinator node. Clients can use any of the coordinators in front of it.
   gtm:
     storage: local
-    commit: quorum
     sharding:
       engine: citus
       datanodes: [dn1, dn2, dn3]
@@ -33,21 +32,18 @@ groups:
   # the newest WAL, so that no acknowledged commit is lost.
   dn1:
     storage: local
-    commit: quorum
     members:
       dn1a: { host: pg1, role: primary, port: 24071 }
       dn1b: { host: pg2, port: 34071 }
       dn1c: { host: pg3, role: logger }
   dn2:
     storage: local
-    commit: quorum
     members:
       dn2a: { host: pg2, role: primary, port: 24072 }
       dn2b: { host: pg3, port: 34072 }
       dn2c: { host: pg1, role: logger }
   dn3:
     storage: local
-    commit: quorum
     members:
       dn3a: { host: pg3, role: primary, port: 24073 }
       dn3b: { host: pg1, port: 34073 }

@@ -23,7 +23,6 @@ groups:
   main:
     storage: shared
     volume: main
-    commit: async
     # One address for clients, which stays the same when the primary changes.
     router: true
     # PostgreSQL settings as in postgresql.conf, for every member.

@@ -13,7 +13,6 @@ hosts:
 groups:
   main:
     storage: local
-    commit: quorum
     memory: auto
     router: { rw: 6432, ro: 6433, split: 6434 }
     backup:

@@ -25,9 +25,8 @@ volumes:
 
 groups:
   main:
-    volume: main
     # A commit is acknowledged when its WAL is on the storage host's disk, from where a promotion replays it.
-    commit: async
+    volume: main
     settings:
       max_connections: 200
       shared_buffers: 256MB

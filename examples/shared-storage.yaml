@@ -29,9 +29,8 @@ volumes:
 groups:
   main:
     storage: shared
-    volume: main
     # A commit is acknowledged when the primary's WAL is on the volume, where a promotion replays it from.
-    commit: async
+    volume: main
     # The same on all members, as in postgresql.conf. Listening addresses, replication slots, primary_conninfo and
     # pg_hba.conf, written by hand on each node there, are pgorbit's task here. There, on 32 GB of memory:
     # max_connections 1000, shared_buffers 8GB, maintenance_work_mem 1GB, max_wal_size 16GB, min_wal_size 1GB.

@@ -18,12 +18,12 @@ hosts:
 groups:
   main:
     storage: local
-    commit: quorum
     # One address for clients, which also understands `alter system dma`.
     router: true
     settings:
       shared_buffers: 128MB
     # `leader`, `follower`, `learner` and `datamax` are accepted words for primary, replica, standby and logger.
+    # With three voters, a commit is acknowledged when two of them have it.
     members:
       n1: { host: h1, role: primary }
       n2: { host: h2, role: replica }

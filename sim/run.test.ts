@@ -51,6 +51,17 @@ describe('simulated groups', () => {
     },
   );
 
+  it.each(['local-async', 'local-default'] as const)(
+    'lose no commit in crashes that leave the disks: %s',
+    async (topology) => {
+      for (let seed = 1; seed <= (EVERYTHING ? 20 : 3); seed += 1) {
+        const faults = ['kill-primary'];
+        const life = await runSeed({ seed, topology, faults, wishes: 'none', disksStay: true });
+        expect(life.violation).toBeNull();
+      }
+    },
+  );
+
   it.each([1231, 2270])('repair members that have WAL from after a fork: %i', async (seed) => {
     expect((await runSeed({ seed })).violation).toBeNull();
   });

@@ -33,6 +33,8 @@ export interface RunOptions extends WorldOptions {
   longFault?: LongFault;
   /** Whether the replicas have drifted, so that the faults meet automatic reclones. */
   drifts?: boolean;
+  /** Whether the faults leave every disk within reach, so that no commit may be lost in any mode. */
+  disksStay?: boolean;
   /** The kind of user requests. The default is all of them. */
   wishes?: Wishes;
   /** The kind of group. By default, the seed chooses. */
@@ -86,6 +88,7 @@ export async function runSeed(options: RunOptions): Promise<Outcome> {
     { mixed: mayVary && !isOnCeph && tuner.chance(MIXED), ...options },
     topology,
   );
+  world.invariants.mayLoseDisks = options.disksStay !== true;
   const outcome = (violation: Outcome['violation']): Outcome => ({
     seed,
     topology: topology.name,

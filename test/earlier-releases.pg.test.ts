@@ -137,6 +137,33 @@ for (const { commit, release, hasRouter, canGoBack } of RELEASES) {
         expect(await visitsAt(restored)).toEqual(visits);
       });
 
+      if (release === '0.6.0')
+        test('a group without `commit` gets quorum commit under a writer, and keeps it on the way back', async () => {
+          const cluster = await machineWith(old);
+          const manifest = quorumManifest({ version, firstPort: cluster.firstPort }).replace(
+            '    commit: quorum\n',
+            '',
+          );
+          await cluster.up(manifest);
+          const uri = await cluster.uri('--member', 'n1');
+          await createVisits(uri);
+          const names = async () => (await runAt(uri, 'show synchronous_standby_names'))[0]![0];
+          expect(await names()).toBe('');
+          await install(cluster, ROOT);
+          await undisturbed(cluster, [uri], async () => {
+            await replace(cluster, 'h1');
+            await replace(cluster, 'h2');
+            expect(await names()).toBe('');
+            await replace(cluster, 'h3');
+            await expect.poll(names).toBe('ANY 1 ("n2@1", "n3@1")');
+            await cluster.up(manifest);
+          });
+          await cluster.must('down');
+          await install(cluster, old);
+          await cluster.must('up');
+          expect(await names()).toMatch(/^ANY 1 /);
+        });
+
       if (release === '0.2.0')
         longTest(
           'a cluster named `builds` enforces its rules on request, and its branch gets an operator',

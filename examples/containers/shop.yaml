@@ -10,7 +10,6 @@ hosts:
 groups:
   main:
     storage: local
-    commit: quorum
     router: { rw: 6432, ro: 6433, split: 6434 }
     backup:
       to: /var/lib/pgorbit-backups/shop

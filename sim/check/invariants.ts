@@ -32,6 +32,9 @@ const isRevoked = ({ mount }: Server): boolean => mount?.isConnected === false;
 const wasFenced = ({ folder, mount }: Server): boolean =>
   mount === undefined ? folder.fenced !== null : mount.image.fenced > 0;
 
+const waitsForOthers = ({ voters, voterChange }: GroupRecord): boolean =>
+  Math.min(voters.length, voterChange?.to.length ?? Infinity) > 1;
+
 const holds = ({ data }: Folder, { record, at }: Acknowledged): boolean => data?.wal[at] === record;
 
 export class Invariants {
@@ -49,6 +52,10 @@ export class Invariants {
   readonly #hung = new Set<number>();
   #record: GroupRecord | null = null;
   #excused = false;
+  /** The last term of a forced promotion without a quorum. */
+  #forcedIn = 0;
+  /** False in runs whose faults leave every disk within reach. */
+  mayLoseDisks = true;
   /** The term that the last restore in place has begun. Earlier commits are given up. */
   #restoredIn = 0;
   /** The highest term in which a server has accepted writes. */
@@ -66,13 +73,11 @@ export class Invariants {
     return violation;
   }
 
-  /**
-   * Whether acknowledged commits may be lost. This is the case with asynchronous commit on local
-   * storage.
-   */
-  get #mayLose(): boolean {
-    const { storage, commit } = this.#world.spec;
-    return storage === 'local' && commit === 'async';
+  /** Whether a person's word lets a new primary do without the commit. It must still be kept. */
+  #isGivenUp({ term }: Acknowledged): boolean {
+    const { commit, isCommitChosen } = this.#world.spec;
+    const isAsked = commit === 'async' && isCommitChosen === true && this.mayLoseDisks;
+    return term < this.#forcedIn || (isAsked && !this.#hung.has(term));
   }
 
   /**
@@ -109,11 +114,9 @@ export class Invariants {
    * because a superseded primary may not know about them.
    */
   #complete(server: Server, what: string): void {
-    if (this.#mayLose && this.#hung.size === 0) return;
     const own = server.folder.marker.term;
     const missing = this.acknowledged.filter(
-      ({ record, at, term }) =>
-        term <= own && server.data.wal[at] !== record && (!this.#mayLose || this.#hung.has(term)),
+      (one) => one.term <= own && server.data.wal[one.at] !== one.record && !this.#isGivenUp(one),
     );
     if (missing.length > 0 && !this.#forfeit(missing)) {
       throw this.#violation(
@@ -278,6 +281,9 @@ export class Invariants {
         `the record's term goes from ${before.term} back to ${record.term}`,
       );
     this.#voters(before, record);
+    const isForced = record.operation?.kind === 'promote' && record.promotion !== null;
+    if (isForced && this.#world.spec.storage === 'local' && !waitsForOthers(record))
+      this.#forcedIn = record.term;
     if (record.restores !== before?.restores && record.restores !== undefined) {
       this.#restoredIn = record.term;
       this.acknowledged = [];
@@ -313,18 +319,23 @@ export class Invariants {
         'voters',
         `the voters change from ${voters.join()} to ${voterChange.to.join()} at once`,
       );
+    // Voters that were no quorum promise nothing, so an election may drop them.
+    if (before !== null && !waitsForOthers(before) && voters.length === 0) return;
     const was = before?.voters ?? [];
     const asked = before?.voterChange?.to ?? was;
     if (differ(others(was), others(voters)) > 0 && differ(others(asked), others(voters)) > 0)
       throw this.#violation('voters', `${was.join()} become ${voters.join()} without a change`);
   }
 
-  /** A folder is about to be deleted permanently. */
-  deleted(folder: Folder, what: string): void {
+  /**
+   * A folder is about to be deleted permanently.
+   * @param isAsked whether a person has asked for that
+   */
+  deleted(folder: Folder, what: string, isAsked = false): void {
     if (folder.data === null) return;
     if (this.#world.disks.serverIn(folder) !== undefined)
       throw this.#violation('deleted-running', `${what} is deleted under its running server`);
-    this.#lastCopies(folder, 0, what);
+    this.#lastCopies(folder, 0, what, isAsked);
   }
 
   /** A member gets its image for writing. It must not while the promotion that has fenced it lasts. */
@@ -350,7 +361,7 @@ export class Invariants {
    * member with the same name on another host.
    */
   removed(folder: Folder, member: string, host: string): void {
-    this.deleted(folder, member);
+    this.deleted(folder, member, true);
     if (folder.host !== host)
       throw this.#violation(
         'foreign-files',
@@ -363,16 +374,22 @@ export class Invariants {
     this.#lastCopies(folder, from, what);
   }
 
-  #lastCopies(folder: Folder, from: number, what: string): void {
-    const own = folder.data?.wal ?? [];
-    if (this.#mayLose) return;
-    const others = this.#world.disks
-      .inUse()
-      .filter((one) => one !== folder && one.data !== null && one.marker.incarnation > 0)
-      .map((one) => one.data!.wal);
+  #lastCopies(folder: Folder, from: number, what: string, isAsked = false): void {
+    const { disks } = this.#world;
+    const isOther = (one: Folder): boolean => one !== folder && one.marker.incarnation > 0;
+    const inUse = disks.inUse().filter(isOther);
+    const kept = [...disks.folders].flatMap(([path, one]) => (isKept(path) ? [one] : []));
+    // The WAL of a logger is not enough to read rows.
+    const isLogger = this.#record?.members[folder.marker.member]?.role === 'logger';
+    const mayGo = (commit: Acknowledged): boolean =>
+      this.#isGivenUp(commit) &&
+      (isAsked || isLogger || kept.some((one) => isOther(one) && holds(one, commit)));
     const lost = this.acknowledged.filter(
-      ({ record, at }) =>
-        at >= from && own[at] === record && !others.some((wal) => wal[at] === record),
+      (commit) =>
+        commit.at >= from &&
+        holds(folder, commit) &&
+        !inUse.some((one) => holds(one, commit)) &&
+        !mayGo(commit),
     );
     if (lost.length > 0)
       throw this.#violation(
@@ -388,7 +405,7 @@ export class Invariants {
     const { term } = server.folder.marker;
     if (term >= this.#restoredIn) this.acknowledged.push({ record, at, term });
     if (this.#world.spec.storage === 'shared') this.alone(server);
-    if (this.#mayLose) return;
+    if (this.#isGivenUp({ record, at, term })) return;
     for (const other of this.#world.disks.servers) {
       const succeeds = other.open && other.folder.marker.term > term && !this.#strays(other);
       if (succeeds && other.data.wal[at] !== record) {

@@ -2,6 +2,8 @@
  * The check of progress: once the faults have ended, a majority gets a primary, even if the other
  * hosts never return. Whether there is such a majority is read from the disks, not from reports.
  */
+import { hasQuorum } from '../../src/decide/group/commit-safety.ts';
+import { acceptsLostCommits } from '../../src/model/commit.ts';
 import type { GroupRecord, MemberRecord } from '../../src/model/record.ts';
 import { Violation } from '../kernel/violation.ts';
 import { timelineOf, type Wal } from '../model/wal.ts';
@@ -64,6 +66,12 @@ function owedTo(world: World): string | null {
   const names = survivors.map(({ member }) => member.name);
   const sets = [record.voters, record.voterChange?.to ?? []].filter((set) => set.length > 0);
   if (!sets.every((set) => isMostOf(set, (name) => names.includes(name)))) return null;
+  // Without a quorum, only those that have accepted writes are sure to have all commits.
+  const { promotion, primary } = record;
+  const writers = promotion?.predecessors.map(({ member }) => member) ?? [primary!];
+  if (promotion?.phase === 'promote') writers.push(promotion.candidate);
+  const isAway = (name: string): boolean => !names.includes(name);
+  if (!hasQuorum(record) && !acceptsLostCommits(world.spec) && writers.some(isAway)) return null;
   const [best] = survivors.toSorted(
     ({ data: { wal: a } }, { data: { wal: b } }) =>
       timelineOf(b) - timelineOf(a) || b.length - a.length,

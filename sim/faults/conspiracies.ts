@@ -14,6 +14,7 @@ import type { World } from '../world/world.ts';
 import type { Fault } from './fault.ts';
 import { crashHost, freezeAgent, freezeHost, kill, later } from './hosts.ts';
 import { isolate } from './network.ts';
+import { hasWrittenQuorum } from '../world/topology.ts';
 
 /** How often `once` checks its condition, in ms. */
 const LOOK_MS = 3;
@@ -161,8 +162,8 @@ export const CONSPIRACIES: Record<string, Fault> = {
  * same host with the roles logger and replica exchanged.
  */
 function elsewhere(world: World, random: Prng, { role, host, ...member }: MemberSpec): MemberSpec {
-  const { storage, commit, members } = world.spec;
-  if (storage === 'local' && commit === 'quorum' && random.chance(0.5))
+  const { storage, members } = world.spec;
+  if (storage === 'local' && hasWrittenQuorum(world.spec) && random.chance(0.5))
     return { ...member, host, role: role === 'logger' ? 'replica' : 'logger' };
   const others = world.memberHosts.filter((one) => one !== host);
   const free =

@@ -6,6 +6,7 @@ import type { Server } from '../model/server.ts';
 import type { World } from '../world/world.ts';
 import type { Fault } from './fault.ts';
 import { isolate } from './network.ts';
+import { hasWrittenQuorum } from '../world/topology.ts';
 
 export const HOST_FAULTS: Record<string, Fault> = {
   'kill-primary': (world) => {
@@ -34,7 +35,7 @@ export const HOST_FAULTS: Record<string, Fault> = {
       (one) => one instanceof ModelPostgres && one.inRecovery && one.phase === 'ready',
     ) as ModelPostgres[];
     const isFirst = world.invariants.strays.size === 0;
-    if (world.spec.commit !== 'quorum' || standbys.length === 0 || !isFirst) return;
+    if (!hasWrittenQuorum(world.spec) || standbys.length === 0 || !isFirst) return;
     // Its data would be discarded, which is a second fault while a disk has gone back.
     if (world.reverted && unsettled(world) !== null) return;
     const server = random.pick(standbys);

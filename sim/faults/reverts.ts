@@ -11,6 +11,7 @@ import type { World } from '../world/world.ts';
 import { cutOff } from './conspiracies.ts';
 import type { Fault } from './fault.ts';
 import { crashHost, kill, later } from './hosts.ts';
+import { hasWrittenQuorum } from '../world/topology.ts';
 
 /** A host needs at least this long to boot with another disk, in ms. */
 const SWAP_MS = 1_500;
@@ -38,8 +39,7 @@ export const REVERTS: Record<string, Fault> = {
 };
 
 export function mayRevert(world: World): boolean {
-  const { storage, commit } = world.spec;
-  return storage === 'local' && commit === 'quorum' && world.troubled;
+  return world.spec.storage === 'local' && hasWrittenQuorum(world.spec) && world.troubled;
 }
 
 /** Takes the snapshot now, and puts it back later while the host has no power. */

@@ -44,6 +44,7 @@ import { storageHostOf } from './storage-host.ts';
 import { volumeOf } from './storage.ts';
 import type { ReportRequest } from '../../src/contract/reports.ts';
 import { otherReplicas } from '../../src/members/ports.ts';
+import { withDerivedCommit } from '../world/topology.ts';
 
 const CLUSTER = 'simulated';
 const ENGINE: Engine = {
@@ -230,7 +231,7 @@ export class ModelAgent {
 
   /** Changes the manifest. */
   apply(edit: (spec: GroupSpec) => GroupSpec): void {
-    this.#run(() => this.raft.write(writeSpec(edit)));
+    this.#run(() => this.raft.write(writeSpec((spec) => withDerivedCommit(edit(spec)))));
   }
 
   #run(work: () => Promise<unknown>): void {

@@ -187,10 +187,10 @@ export function dataDirectoryOf(agent: ModelAgent, path: string): DataDirectory 
       const related = wal.some((record) => record.timeline === timelineOf(own.wal));
       if (!upstream.open || !related || random.chance(0.3))
         throw new PgorbitError('unsafe', `${path} can't be rewound`);
-      await beforeWriting(0);
-      if (random.chance(0.05)) throw new PgorbitError('operation-failed', 'the rewind failed');
       const same = own.wal.findIndex((record, i) => wal[i] !== record);
       const fork = same < 0 ? Math.min(own.wal.length, wal.length) : same;
+      await beforeWriting(0, own.wal.slice(fork).filter(({ commit }) => commit !== null).length);
+      if (random.chance(0.05)) throw new PgorbitError('operation-failed', 'the rewind failed');
       world.invariants.truncated(folderHere(), fork, path);
       folderHere().data = copyOf(own, fork);
       return { fork: lsnOf(fork), from: 0, to: 0, bytes: 0, files: 0, how: 'rewound' };

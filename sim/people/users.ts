@@ -165,7 +165,8 @@ function newcomer(world: World, spec: GroupSpec, name: string, random: Prng): Me
       .map(({ host }) => host),
   );
   const free = spec.storage === 'local' ? world.hosts.filter((host) => !taken.has(host)) : [];
-  const logger = spec.storage === 'local' && spec.commit === 'quorum' && random.chance(0.25);
+  const mayVote = spec.commit === 'quorum' || spec.isCommitChosen === false;
+  const logger = spec.storage === 'local' && mayVote && random.chance(0.25);
   return memberSpec(
     name,
     random.pick(free.length > 0 ? free : world.memberHosts),

@@ -3,6 +3,7 @@
  * vote.
  */
 import { GROUP } from '../../src/manifest/defaults.ts';
+import { commitByVoters } from '../../src/model/commit.ts';
 import type { Commit, GroupSpec, MemberSpec, Role, Storage } from '../../src/model/spec.ts';
 import { Prng } from '../kernel/prng.ts';
 
@@ -11,6 +12,7 @@ export const TOPOLOGIES = [
   'shared-quorum',
   'local-quorum',
   'local-async',
+  'local-default',
   'network-async',
   'network-quorum',
   'ceph-async',
@@ -59,16 +61,30 @@ export const standbySpec = (random: Prng, hosts: readonly string[]): MemberSpec 
   ]),
 });
 
+/** What loading the manifest does, also after each edit. */
+export const withDerivedCommit = (spec: GroupSpec): GroupSpec =>
+  spec.isCommitChosen === false ? { ...spec, commit: commitByVoters(spec) } : spec;
+
+/** Whether commits wait for a quorum, whatever members come and go. */
+export const hasWrittenQuorum = ({ commit, isCommitChosen }: GroupSpec): boolean =>
+  commit === 'quorum' && isCommitChosen !== false;
+
 /**
  * A group on a network volume or on Ceph is one on shared storage, as in the manifest.
  * @param name the kind of group, or null to let the seed choose.
  */
 export function drawTopology(seed: number, random: Prng, name: TopologyName | null): Topology {
+  const unnamed = new Prng(seed, 'default commit');
+  const like = unnamed.pick(['quorum', 'async']);
   const group = drawGroup(
     random,
     new Prng(seed, 'timeout'),
-    name?.replace(/network|ceph/, 'shared') as TopologyName | undefined,
+    name?.replace(/network|ceph/, 'shared').replace('default', like) as TopologyName | undefined,
   );
+  if (group.spec.storage === 'local' && (name?.endsWith('default') ?? unnamed.chance(0.3))) {
+    const spec = withDerivedCommit({ ...group.spec, isCommitChosen: false });
+    return { ...group, name: 'local-default', spec };
+  }
   const own = new Prng(seed, 'storage host');
   const isDrawn = own.chance(0.5) && group.spec.storage === 'shared';
   if (name?.startsWith('ceph') ?? (isDrawn && new Prng(seed, 'ceph').chance(0.4)))
@@ -123,6 +139,7 @@ function drawGroup(random: Prng, own: Prng, name: TopologyName | undefined): Top
     storage,
     volume: storage === 'shared' ? 'main' : null,
     commit,
+    ...(storage === 'local' && { isCommitChosen: true }),
     settings: {},
     failover: random.chance(0.85) ? 'automatic' : 'manual',
     recloneAbove: 0.5,

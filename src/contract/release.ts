@@ -55,6 +55,8 @@ const FEATURES = {
   /** Archivers fill the holes that uploads in progress have left, and readers know them. */
   'overtaking-uploads': '0.6.0',
   ceph: '0.6.0',
+  /** Quorum commit by default, and no loss of commits without a person's word. */
+  'safe-defaults': '0.7.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

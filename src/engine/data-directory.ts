@@ -219,7 +219,8 @@ const rewindTask = bulkTask(
     rewind({
       ...options,
       source: (statement, params) => ask('source', { statement, params }) as ReturnType<AskSource>,
-      beforeWriting: async (growth) => void (await ask('before-writing', { growth })),
+      beforeWriting: async (growth, commits) =>
+        void (await ask('before-writing', { growth, commits })),
       onProgress: progress,
       signal,
     }),
@@ -386,11 +387,11 @@ export function openDataDirectory(account: Account, path: string): DataDirectory
           onProgress,
           answer: async (
             question,
-            input: { statement: never; params: unknown[]; growth: number },
+            input: { statement: never; params: unknown[]; growth: number; commits: number },
           ) =>
             question === 'source'
               ? source(input.statement, input.params)
-              : beforeWriting(input.growth),
+              : beforeWriting(input.growth, input.commits),
         },
       ),
     reuse: async ({ source, onProgress, signal, oldDataDir, ...options }) =>

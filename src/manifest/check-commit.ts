@@ -3,22 +3,13 @@
  * `without_majority`, and the limits of the loggers.
  */
 import { waitsForOthers } from '../engine/settings.ts';
+import { votersOf } from '../model/commit.ts';
 import type { GroupSpec } from '../model/spec.ts';
 import { traitsOf } from '../model/storage.ts';
 import { inKey, inValue, type Problems } from './problem.ts';
 import type { GroupInput } from './check-input.ts';
 import { formatSize } from './units.ts';
 import { suggest } from './words.ts';
-
-/**
- * The names of the members that vote with `commit: quorum`, including the primary, in the order of
- * the manifest.
- */
-export function votersOf(group: GroupSpec): string[] {
-  return Object.values(group.members)
-    .filter((member) => member.role !== 'standby')
-    .map((member) => member.name);
-}
 
 export function* checkCommit({ group, at, isValid }: GroupInput): Problems {
   const areValid = (...keys: string[]): boolean => keys.every((key) => isValid(...at, key));
@@ -30,7 +21,7 @@ export function* checkCommit({ group, at, isValid }: GroupInput): Problems {
     yield inValue(
       [...at, 'commit'],
       `\`commit: quorum\` needs members that acknowledge commits, but group \`${group.name}\` has no voter besides the primary`,
-      'at least two more members with `role: replica` or `role: logger`, so that one of them may fail; or `commit: async`',
+      'at least two more members with `role: replica` or `role: logger`, so that one of them may fail; or no `commit`',
     );
   if (rolesValid && areValid('preferred_primary')) yield* checkPreferred(group, at);
 

@@ -49,7 +49,9 @@ function* checkRole({ group, at, raw, isValid }: GroupInput, role: RoleSpec): Pr
   for (const name of Object.keys(valueAt(raw, settings) ?? {})) {
     const [path, plain] = [[...settings, name], name.toLowerCase()];
     const value = String(role.settings[plain]);
-    const refusal = refusalOf(plain, value, group.commit === 'quorum');
+    // Under the default mode, a lower `synchronous_commit` is a choice for this role alone.
+    const isPromised = group.commit === 'quorum' && group.isCommitChosen !== false;
+    const refusal = refusalOf(plain, value, isPromised);
     if (!SETTING_NAME.test(name))
       yield inKey(path, `${describe(name)} is not a valid name for a setting`, 'a name as in SET');
     else if (seen.has(plain)) yield inKey(path, `\`${plain}\` occurs twice`, 'only one of the two');

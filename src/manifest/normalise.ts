@@ -27,6 +27,7 @@ import type {
   ClusterSpec,
 } from '../model/spec.ts';
 import { encodeVolume } from '../contract/volumes.ts';
+import { commitOf } from './commit.ts';
 import { CEPH, ARCHIVE, BACKUP, ENGINE, GROUP, LOGS, MEMBER, ROUTER, VOLUME } from './defaults.ts';
 import { plainSchedule } from './schedule.ts';
 import { parseCompression, parseDuration, parseRatio, parseSize } from './units.ts';
@@ -183,12 +184,17 @@ function group(name: string, value: Mapping, onlyHost: string, baseDir: string):
   const share = value['reclone_above'];
   const reinit = text(value['reinit']) as GroupSpec['reinit'];
   const stallTimeoutMs = duration(value['stall_timeout']);
+  const basis = {
+    storage: (text(value['storage']) as Storage | undefined) ?? GROUP.storage,
+    settings: settings(value['settings']),
+    members: each(value['members'], (member, v) => memberOf(member, v, onlyHost, baseDir)),
+  };
   return {
     name,
-    storage: (text(value['storage']) as Storage | undefined) ?? GROUP.storage,
+    storage: basis.storage,
     volume: text(value['volume']) ?? null,
-    commit: (text(value['commit']) as Commit | undefined) ?? GROUP.commit,
-    settings: settings(value['settings']),
+    ...commitOf(text(value['commit']) as Commit | undefined, basis),
+    settings: basis.settings,
     ...walOf(value, baseDir),
     ...(value['memory'] !== undefined && { memory: bytes(value['memory']) ?? ('auto' as const) }),
     ...(value['logs'] !== undefined && { logs: logs(value['logs']) }),
@@ -218,7 +224,7 @@ function group(name: string, value: Mapping, onlyHost: string, baseDir: string):
     ...(Boolean(value['pgbouncer']) && {
       pgbouncer: pgBouncer(mapping(value['pgbouncer']), baseDir),
     }),
-    members: each(value['members'], (member, v) => memberOf(member, v, onlyHost, baseDir)),
+    members: basis.members,
   };
 }
 

@@ -4,7 +4,7 @@
  */
 import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
 import { volumeNamed } from '../contract/volumes.ts';
-import { votersOf } from './check-commit.ts';
+import { awaitsLostPrimary, isQuorumDue, noFailover, votersOf } from '../model/commit.ts';
 import { machineOf } from './check-storage.ts';
 
 /** Returns one sentence for each note. Most manifests have none. */
@@ -29,6 +29,7 @@ function settingNotes({ name, settings, members }: GroupSpec): string[] {
 }
 
 function quorumNotes(spec: ClusterSpec, group: GroupSpec): string[] {
+  if (awaitsLostPrimary(group) && !isQuorumDue(group)) return [noFailover(group).message];
   if (group.commit !== 'quorum') return [];
   const voters = votersOf(group);
   const notes: string[] = [];
@@ -57,9 +58,10 @@ function quorumNotes(spec: ClusterSpec, group: GroupSpec): string[] {
 
 function memberNotes(group: GroupSpec): string[] {
   return Object.values(group.members).flatMap((member) => {
-    if (member.role === 'logger' && group.commit === 'async') {
+    if (member.role === 'logger' && group.commit === 'async' && !isQuorumDue(group)) {
+      const remedy = group.isCommitChosen === false ? 'add a replica' : 'use `commit: quorum`';
       return [
-        `${member.name} is a logger in a group with \`commit: async\`: commits do not wait for it, so it may lack the latest ones; use \`commit: quorum\` to change this`,
+        `${member.name} is a logger in a group with \`commit: async\`: commits do not wait for it, so it may lack the latest ones; ${remedy} to change this`,
       ];
     }
     if (member.role !== 'standby' || group.volume === null || member.volume !== group.volume)

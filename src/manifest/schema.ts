@@ -361,7 +361,7 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
   commit: z
     .enum(['async', 'quorum'], { error: 'the kind of commit' })
     .describe(
-      `When a commit is acknowledged. async: when the primary has flushed it. quorum: when a majority of the voters has. Default ${GROUP.commit}.`,
+      `When a commit is acknowledged. async: when the primary has flushed it; if this is written for local storage, a failover may lose commits. quorum: when a majority of the voters has. By default it is quorum on local storage with three or more voters, and otherwise ${GROUP.commit}.`,
     )
     .optional(),
   failover: z
@@ -449,7 +449,7 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
     0,
     2 ** 50,
     GROUP.electableLagBytes,
-    'With `commit: async`: a replica that lags by more than this is not promoted automatically.',
+    'With a written `commit: async`: a replica that lags by more than this is not promoted automatically.',
   ),
   without_majority: z
     .enum(['stop', 'run'], { error: 'what a primary does without a majority of the agents' })

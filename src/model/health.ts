@@ -194,7 +194,19 @@ export const REASONS = {
     ['degraded', null, 'no-alert'],
     (_, { to }: With<'to'>) => `the voters change to ${to || 'none'}`,
   ],
-  'voters-unchosen': [['degraded', null, 'no-alert'], () => 'the voters are still being chosen'],
+  'voters-unchosen': [
+    ['degraded', null, 'no-alert'],
+    (_, { commit }: With<'commit'>) =>
+      commit === 'quorum'
+        ? 'commits do not wait for a quorum yet: they will once a majority of the voters streams and has caught up'
+        : 'the voters are still being chosen',
+  ],
+  'loss-open': [
+    ['degraded', 'after-a-failover', 'alert'],
+    (group) =>
+      `group ${group} may have lost commits in a forced promotion, so that transactions may be on only some of their nodes; check the data, and then run \`pgorbit verify --accept-loss\``,
+    ['brief', NEEDS_PERSON, 'check the data, and then run `pgorbit verify --accept-loss`'],
+  ],
   'router-unknown': [
     ['degraded', 'one-machine-is-lost', 'no-alert'],
     (host, { name, agent }: With<'name' | 'agent'>) =>
@@ -242,6 +254,16 @@ export const REASONS = {
   paused: [
     ['notice', null, 'no-alert'],
     (_, { since }: With<'since'>) => `the cluster is paused since ${since}`,
+  ],
+  'no-failover': [
+    ['notice', null, 'no-alert'],
+    (group, { commit }: With<'commit'>) =>
+      `if the machine of its primary is lost, group ${group} stays down, because a replica may lack the last commits; for a failover, ${commit === 'chosen' ? 'give it three voters with `pgorbit add logger`, and let it commit by quorum' : 'add a third voter with `pgorbit add logger`'}`,
+  ],
+  'quorum-due': [
+    ['notice', null, 'no-alert'],
+    (group) =>
+      `group ${group} switches to quorum commit once all agents are upgraded; until then it stays down if the machine of its primary is lost`,
   ],
   'change-stuck': [['notice', 'a-change-does-not-end', 'no-alert'], told],
   'volume-full': [

@@ -253,13 +253,15 @@ const memberRecord = object({
   replaced: optional(list(replacedData)),
   /** Present once the member was asked to prepare a restore, which may have left a folder. */
   hasPrepared: flag,
-  /** A delta restore has given up the data up to this incarnation, so a copy may take their place. */
+  /** A person has given up the data up to this incarnation, so a copy may take their place. */
   givenUp: optional(number),
   /**
    * Present once the member was found with WAL that the group lacks. Its data up to `incarnation`
    * are then never deleted by a reinitialization. `number` counts such findings in the group.
+   * With `unlessRewound`, it is not known whether that WAL has commits, and a rewind that finds none
+   * goes ahead.
    */
-  kept: optional(object({ number, incarnation: number, loss, message: text })),
+  kept: optional(object({ number, incarnation: number, loss, message: text, unlessRewound: flag })),
 });
 export type MemberRecord = TypeOf<typeof memberRecord>;
 
@@ -308,6 +310,8 @@ const promotion = object({
    * reinitialization.
    */
   planned: boolean,
+  /** Without a quorum: present as long as the election does without the WAL of no predecessor. */
+  hasAllWal: flag,
   /** Present if the old primary only has to start again. It does, unless a member has more WAL. */
   restart: flag,
   /** A member that has the most WAL but may not be promoted. It has to run and send that WAL. */
@@ -365,7 +369,7 @@ const operation = variants({
     /** Present during `drain` while the replica only gets no reads, and is not to stop yet. */
     moving: flag,
     /** Present for `pgorbit reinit`, which concerns one member of any role. */
-    reinit: optional(object({ from: optional(text) })),
+    reinit: optional(object({ from: optional(text), acceptLoss: flag })),
   },
 });
 export type Operation = TypeOf<typeof operation>;
@@ -468,6 +472,13 @@ export const groupRecord = object({
   voterChanges: number,
   /** In a sharded cluster: the time of the last failover that may have lost commits, in ISO 8601. */
   lossyFailoverAt: optional(text),
+  /** In a sharded cluster: present from a promotion with a possible loss until a person accepts that. */
+  isLossOpen: flag,
+  /**
+   * The last term that may have begun without some acknowledged commits, and the highest timeline on
+   * which members may still have these.
+   */
+  lastLoss: optional(object({ term: number, timeline: number })),
   /** How many primaries in a row were replaced because they hung. Absent if none was of late. */
   stallFailovers: optional(number),
   /**
@@ -509,5 +520,6 @@ export type GroupRecord = TypeOf<typeof groupRecord>;
 export type MaintenanceRequest =
   | { kind: 'pause'; group: string; at: string }
   | { kind: 'resume'; group: string }
+  | { kind: 'accept-loss'; group: string }
   | { kind: 'stop'; group: string; member: string; force: boolean; at: string }
   | { kind: 'start'; group: string; member: string };

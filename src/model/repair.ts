@@ -18,6 +18,12 @@ const DATA_CODES: ReadonlySet<ErrorCode> = new Set([
 export const blamesData = (error: ErrorReport): boolean =>
   DATA_CODES.has(error.code) || reasonOf(error) === 'bad-data';
 
+type Kept = NonNullable<MemberRecord['kept']>;
+
+/** Whether the member's data of this incarnation are to be kept as `wal-lost`. */
+export const keeps = (kept: Kept | undefined, incarnation: number): kept is Kept =>
+  kept !== undefined && incarnation <= kept.incarnation;
+
 export const leftToPerson = (member: string): ErrorReport => ({
   code: 'unsafe',
   message: 'it needs a new copy, which `reinit: manual` leaves to a person',
@@ -25,8 +31,8 @@ export const leftToPerson = (member: string): ErrorReport => ({
 });
 
 /** The way out for a member whose own files fill its disk. */
-export const orStartAfresh = (member: string, dataDir = 'its data directory'): string =>
-  `or, if the primary works, run \`pgorbit stop ${member}\`, delete ${dataDir}, and run \`pgorbit start ${member}\``;
+export const orStartAfresh = (member: string): string =>
+  `or, if the primary works, give up its data with \`pgorbit reinit ${member} --accept-loss\``;
 
 /** The error of a member whose disks have no room for a copy of `dataBytes`; otherwise null. */
 export const noRoomForCopy = (

@@ -144,6 +144,7 @@ export const operateRequest = z.discriminatedUnion('kind', [
     member: name,
     from: name.exactOptional().describe('the member to copy'),
     force: z.boolean().exactOptional().describe('also if commits need the vote of the member'),
+    acceptLoss: z.boolean().exactOptional().describe('keep none of its present data'),
   }),
   z.strictObject({
     kind: z.literal('reclone'),

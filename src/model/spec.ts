@@ -320,7 +320,13 @@ export const groupSpec = object({
   volume: textOrNull,
   /** Present if that volume is on Ceph. Read it with traitsOf(). */
   isOnCeph: flag,
+  /** The mode that is wanted. Commits wait only for the voters of the group's record. */
   commit,
+  /**
+   * On local storage: whether a person has chosen `commit`. If not, it follows the number of voters
+   * (model/commit.ts). If the field is absent, the leading agent adds it from the manifest.
+   */
+  isCommitChosen: optional(boolean),
   /** PostgreSQL settings by name. Values are written as in postgresql.conf, but without quotes. */
   settings: map(text),
   /** An absolute path, below which each server keeps its WAL. Absent: in its data directory. */

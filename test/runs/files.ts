@@ -20,6 +20,7 @@ export const TOURS = [
   'test/tours/network-volume',
   'test/tours/sharded',
   'test/sharded-recovery',
+  'test/default-commit',
   'test/pgbouncer',
   'test/pgbouncer-logins',
   'test/undo-role',

@@ -62,8 +62,8 @@ export async function expectWhole(wanted: string): Promise<void> {
 
 export async function upWithBackup(changes: Record<string, string>): Promise<void> {
   cluster = await TestCluster.open();
-  const archive = `commit: async\n    archive: { to: ${join(cluster.folder, 'backups')} }`;
-  await upExample({ 'commit: async': archive, ...changes });
+  const archive = `volume: main\n    archive: { to: ${join(cluster.folder, 'backups')} }`;
+  await upExample({ 'volume: main': archive, ...changes });
   await note('a');
   await cluster.must('backup');
   await point('a');

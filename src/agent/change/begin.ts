@@ -131,7 +131,9 @@ function begin(agent: Leader, request: ChangeRequest, manner: Manner): Promise<C
       await agent.decider.awaitNews();
     const status = await currentStatus(agent);
     const { revision = 0, document = null } = view.cluster ?? {};
-    if (request.revision !== undefined && request.revision !== revision) throw conflict();
+    let seen = request.revision ?? revision;
+    while (runner.restated.has(seen)) seen = runner.restated.get(seen)!;
+    if (seen !== revision) throw conflict();
     const wanted = await readWanted(agent, request, document, status);
     if (view.isPaused) return duringPause(agent, request, manner, wanted);
 

@@ -15,6 +15,8 @@ const STUCK_POLL_MS = 500;
 type Activity = Pick<ChangeProgress, 'step' | 'detail' | 'stuck'>;
 
 export class ChangeRunner {
+  /** For revisions of the manifest that this agent has only completed with defaults, the next one. */
+  readonly restated = new Map<number, number>();
   readonly #agent: ChangeNeeds;
   readonly #bell = new Bell();
   /** What the phase is doing. It is not stored: a new leading agent finds it out again. */

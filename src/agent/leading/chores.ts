@@ -1,5 +1,6 @@
 /** The periodic tasks that run only while this agent is the leading agent. */
 import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
+import { noteCommit } from '../change/commit.ts';
 import { noteEngine } from '../change/engine.ts';
 import { type DriftNeeds, watchDrift } from '../declared/drift.ts';
 import { lastDriftOf } from '../declared/last-drift.ts';
@@ -13,7 +14,7 @@ import type { Primaries } from '../live/primaries.ts';
 
 type ChoreNeeds = UpkeepNeeds &
   DriftNeeds &
-  Needs<'store' | 'enrolment' | 'transport' | 'isDecider' | 'credentials'> & {
+  Needs<'store' | 'enrolment' | 'transport' | 'isDecider' | 'credentials' | 'tell'> & {
     changes: ChangeRunner;
     primaries: Primaries;
     history: History;
@@ -43,6 +44,7 @@ export class Chores {
     this.every(VOTERS_EVERY_MS, 'recording the releases', async () => {
       await recordReleases(store, view.agents, decider.agents);
       await noteEngine(this.#agent);
+      await noteCommit(this.#agent);
     });
     const { primaries } = this.#agent;
     this.every(Infinity, 'storing the changes of primary', () => primaries.store(), primaries.due);

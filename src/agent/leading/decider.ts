@@ -41,7 +41,14 @@ const TRIES = 5;
 const NEWS_MS = 5_000;
 const NEWS_POLL_MS = 50;
 /** These requests do not depend on reports. */
-const BLIND: ReadonlySet<string> = new Set(['pause', 'resume', 'reload', 'check', 'cancel']);
+const BLIND: ReadonlySet<string> = new Set([
+  'pause',
+  'resume',
+  'accept-loss',
+  'reload',
+  'check',
+  'cancel',
+]);
 
 type Accept = (input: DecisionInput, record: GroupRecord) => ReturnType<typeof acceptRequest>;
 

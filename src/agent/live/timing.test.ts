@@ -15,7 +15,12 @@ class Watched extends Scene {
   constructor(kind: 'shared' | 'quorum' | 'async' = 'shared') {
     super();
     if (kind !== 'shared')
-      Object.assign(this.spec, { storage: 'local', volume: null, commit: kind });
+      Object.assign(this.spec, {
+        storage: 'local',
+        volume: null,
+        commit: kind,
+        isCommitChosen: true,
+      });
     if (kind === 'quorum') this.record!.voters = ['n1', 'n2', 'n3'];
     this.witness('n2', 'n3').step(0);
   }
@@ -130,9 +135,16 @@ describe('a failover', () => {
   });
 
   it('with asynchronous commits does not claim that all are kept', () => {
+    const scene = new Watched('async').step(0).quiet('n1');
+    scene.step(100, { n2: LOST, n3: LOST }).step(5000);
+    scene.step(90, { n2: PROMISED, n3: PROMISED }).promoted(100);
+    expect(scene.timing.last).toMatchObject({ cause: 'silent', keepsCommits: false });
+  });
+
+  it('with asynchronous commits keeps all if the crashed primary is heard', () => {
     const scene = new Watched('async').step(500, CRASH);
-    scene.step(90, { n1: { goalTerm: 2 }, n2: PROMISED, n3: PROMISED }).promoted(100);
-    expect(scene.timing.last).toMatchObject({ waitedMs: 220, keepsCommits: false });
+    scene.step(90, { n1: PROMISED, n2: PROMISED, n3: PROMISED }).promoted(100);
+    expect(scene.timing.last).toMatchObject({ waitedMs: 220, keepsCommits: true });
   });
 
   it('of a silent host counts from its last report', () => {

@@ -5,7 +5,7 @@
 import type { Context } from '../../decide/group/context.ts';
 import { acknowledgementsOf } from '../../decide/group/quorum.ts';
 import { hasSeveralDisks, isWitness, voterSets } from '../../decide/group/witnesses.ts';
-import { votersOf } from '../../manifest/check-commit.ts';
+import { votersOf } from '../../model/commit.ts';
 import { CONTROL_HOSTS } from '../../model/agents.ts';
 import type { GroupStatus } from '../../model/api.ts';
 import type { Risk } from '../../model/live.ts';
@@ -179,12 +179,14 @@ function remedyFor(risk: ZoneRisk, { context, around, zone, hosts, unzoned }: Lo
         : `add a ${spec.sharding === undefined ? 'host to `router.hosts`' : 'coordinator'} ${outside}`;
     case 'async':
       if (spec.commit === 'async' && !traitsOf(spec).onVolume)
-        return `set \`commit: quorum\` in group ${spec.name}`;
+        return spec.isCommitChosen === false
+          ? `give group ${spec.name} a third voter, as with \`pgorbit add logger\``
+          : `set \`commit: quorum\` in group ${spec.name}`;
       return isWeakened(context.input.seen)
         ? `remove the settings of group ${spec.name} that weaken its commits (\`pgorbit status\` names them)`
         : null;
     case 'storage':
-      return `a volume is in one zone: move group ${spec.name} to \`storage: local\` with \`commit: quorum\``;
+      return `a volume is in one zone: move group ${spec.name} to \`storage: local\` with three voters`;
     case 'machine':
       return 'give each zone machines of its own: hosts with one address, or with one volume, fail together';
     case 'unzoned':

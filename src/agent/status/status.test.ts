@@ -455,7 +455,7 @@ describe('the status of a group', () => {
       scene.record!.members = { n1: scene.record!.members['n1']! };
       expect(statusOfScene(scene)).toMatchObject({
         state: 'degraded',
-        reason: 'the voters are still being chosen',
+        reason: expect.stringContaining('commits do not wait for a quorum yet'),
       });
     });
 

@@ -88,7 +88,7 @@ async function takeOver(context: Context, wanted: string, options: Options): Pro
       `${origin} is not locked out of ${notLockedOut.join(', ')}, which could not be reached.`,
     isArchived(status?.groups[0]) &&
       `Its backups begin anew: \`pgorbit backup ls\` shows whether it has one, and \`pgorbit backup\` takes one. Those of ${origin} stay until you remove them: \`pgorbit backup ls --repo REPOSITORY --cluster ${origin}\`.`,
-    'It has one copy of the data, and commits asynchronously: go on with `pgorbit host add` and `pgorbit add replica`, and then `commit: quorum` in its manifest.',
+    'It has one copy of the data: go on with `pgorbit host add` and `pgorbit add replica`. With three voters, it commits by quorum.',
     '`pgorbit agent install-service --now` starts it at every boot. The lost machines know its credentials until `pgorbit rotate credentials`.',
   ]);
 }

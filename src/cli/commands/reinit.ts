@@ -5,6 +5,7 @@ import { printOperated } from '../print/operated.ts';
 export interface ReinitOptions {
   source?: string;
   force?: boolean;
+  acceptLoss?: boolean;
 }
 
 export const define: Define = (command) => {
@@ -25,6 +26,10 @@ export function reinitArguments(command: Command): void {
     .option(
       '--force',
       'go on even if the copy may not fit, or if commits need the vote of this member and would wait for it',
+    )
+    .option(
+      '--accept-loss',
+      'delete its data before the copy, even if they have commits that the group lacks',
     );
   command.example('pgorbit reinit n2\npgorbit reinit n2 --source n3');
 }

@@ -10,11 +10,17 @@ export const define: Define = (command) => {
   command
     .option('-d, --db <name>', 'the database (default: all)')
     .option('-g, --group <name>', 'the gtm, if the cluster has several')
-    .option('--repair', 'make all copies equal to the first, and move misplaced rows');
+    .option('--repair', 'make all copies equal to the first, and move misplaced rows')
+    .option('--accept-loss', 'if no fault is left, give up what a forced promotion may have lost');
   command.example('pgorbit verify\npgorbit verify --db shop --repair');
-  command.run<{ db?: string; group?: string; repair?: boolean }>(
-    async (context, _operands, { db, group, repair = false }) => {
-      const { advice, ...result } = await verify(context, { group, database: db, repair });
+  command.run<{ db?: string; group?: string; repair?: boolean; acceptLoss?: boolean }>(
+    async (context, _operands, { db, group, repair = false, acceptLoss = false }) => {
+      const { advice, ...result } = await verify(context, {
+        group,
+        database: db,
+        repair,
+        acceptLoss,
+      });
       const { sound, tables, faults, saved } = result;
       for (const fault of faults) context.out.text(lineOf(fault));
       for (const { file, rows } of saved) context.out.text(`Discarded rows (${rows}): ${file}\n`);

@@ -10,7 +10,7 @@ import { COPY_TIMEOUT_MS } from '../observe/follow.ts';
 export function reinitialize(
   control: Control,
   wanted: string,
-  { source: from, force }: { source?: string; force?: boolean },
+  { source: from, force, acceptLoss }: { source?: string; force?: boolean; acceptLoss?: boolean },
 ): Promise<Operated> {
   const plan = (groups: StatusDocument['groups'], { agents }: StatusDocument): Planned => {
     const { group, member } = chooseMember(groups, wanted);
@@ -21,6 +21,7 @@ export function reinitialize(
         step,
       };
     requireRelease(agents, 'reinit', `reinitializing ${member.name}`);
+    if (acceptLoss === true) requireRelease(agents, 'safe-defaults', '`--accept-loss`');
     return {
       request: {
         kind: 'reinit',
@@ -28,6 +29,7 @@ export function reinitialize(
         member: member.name,
         ...(from !== undefined && { from: chooseMember([group], from).member.name }),
         ...(force === true && { force }),
+        ...(acceptLoss === true && { acceptLoss }),
       },
       step,
     };

@@ -52,7 +52,6 @@ export function detachedManifest(detached: Detached): string {
     groups: {
       [group.name]: {
         storage: 'local',
-        commit: 'async',
         ...(Object.keys(settings).length === 0 ? {} : { settings }),
         ...(group.heldWorkers && { workers: 'held' }),
         ...(group.memory !== undefined && { memory: memoryText(group) }),
@@ -142,7 +141,6 @@ function restoredGroup(info: BackupInfo, primary: string, port: number | null): 
   const member = ['host: h1', 'role: primary', ...(port === null ? [] : [`port: ${port}`])];
   return `  ${info.group}:
     storage: local
-    commit: async
 ${settings.length === 0 ? '' : `    settings:\n${settings.join('')}`}${access}    members:
       ${primary}: { ${member.join(', ')} }
 `;

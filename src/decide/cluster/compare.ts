@@ -1,4 +1,5 @@
 /** Compares the spec in force with the one that is wanted. Pure. */
+import { withoutEarlyQuorum } from './commit.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec, BackupSettings } from '../../model/spec.ts';
@@ -106,7 +107,11 @@ export const keepChoices = (
   ...(before.enforceHba !== undefined && { enforceHba: before.enforceHba }),
   ...keepMajor(
     before,
-    keepPorts(before, fitConnections(before, withCronInWorkers(before, wanted)), agents),
+    withoutEarlyQuorum(
+      before,
+      keepPorts(before, fitConnections(before, withCronInWorkers(before, wanted)), agents),
+      status?.agents ?? [],
+    ),
     status && runningMajor(status),
   ),
 });

@@ -10,17 +10,21 @@ import { clusterReasons, groupReasons } from '../health/compat.ts';
 import { memberLeaving, memberProblems } from '../health/reasons.ts';
 import { archivesOf, hasSeveral, repositoriesOf } from '../../contract/repositories.ts';
 
-const TOLERATED: ProblemCode[] = ['page-damaged', 'slot-lost', 'wraparound'];
+const TOLERATED: ProblemCode[] = ['page-damaged', 'slot-lost', 'wraparound', 'wal-lost'];
 
 /**
  * What must not hold up a change: it may be what mends the backups, the repair of a damaged page
- * may need a new replica, a lost slot concerns only its consumer, and freezing may take days.
+ * may need a new replica, a lost slot concerns only its consumer, and freezing may take days, as may
+ * the recovery of lost commits.
  */
 const isTolerated = ({ code, severity, parameters }: Reason, despiteProblems: boolean): boolean =>
   code === 'member-problem' || code === 'primary-stalled' || code === 'writes-refused'
     ? despiteProblems ||
       (code !== 'writes-refused' && TOLERATED.some((problem) => problem === parameters['problem']))
-    : severity === 'notice' || code === 'member-stopped' || code === 'backup-problem';
+    : severity === 'notice' ||
+      code === 'member-stopped' ||
+      code === 'loss-open' ||
+      code === 'backup-problem';
 
 /**
  * Lists why the cluster is not yet healthy or does not match `spec`: one phrase for each member or

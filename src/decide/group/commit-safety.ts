@@ -10,13 +10,26 @@ export const isWeakened = (seen: DecisionInput['seen']): boolean =>
     report.problems.some(({ code }) => code === 'commits-weakened' || code === 'setting-harmful'),
   );
 
-export function keepsCommits(
-  { planned, acceptLoss }: Promotion,
+type Voters = Pick<GroupRecord, 'voters' | 'voterChange'>;
+
+/** Whether every commit needs another voter. */
+export const hasQuorum = ({ voters, voterChange }: Voters): boolean =>
+  voters.length > 1 && (voterChange === null || voterChange.to.length > 1);
+
+/** Whether an acknowledged commit may be only on a disk that no successor can read. */
+export const commitsAlone = (spec: GroupSpec, record: Voters): boolean =>
+  !traitsOf(spec).readsLeftWal && !hasQuorum(record);
+
+/** Whether the new primary may lack WAL that a predecessor has flushed and acknowledged. */
+export const leavesWal = (
+  { planned, acceptLoss, hasAllWal }: Promotion,
   spec: GroupSpec,
-  { voters, voterChange }: GroupRecord,
+  record: Voters,
+): boolean => acceptLoss || (!planned && hasAllWal !== true && commitsAlone(spec, record));
+
+export const keepsCommits = (
+  promotion: Promotion,
+  spec: GroupSpec,
+  record: Voters,
   seen: DecisionInput['seen'],
-): boolean {
-  const hasQuorum = voters.length > 1 && (voterChange?.to.length ?? 2) > 1;
-  const isSafe = (traitsOf(spec).readsLeftWal || hasQuorum) && !isWeakened(seen);
-  return !acceptLoss && (planned || isSafe);
-}
+): boolean => !leavesWal(promotion, spec, record) && (promotion.planned || !isWeakened(seen));

@@ -1,8 +1,11 @@
 /** Says whom an election waits for, and why. It uses the reports only, so that the status can. */
+import { commitsAlone } from './commit-safety.ts';
 import { comparePositions, isUnknownTimeline } from './context.ts';
 import { acknowledgementsOf, isMajority } from './quorum.ts';
 import { hasUntriedData, isRecallable } from './recall.ts';
 import { cannotReach } from './timelines.ts';
+import { acceptsLostCommits } from '../../model/commit.ts';
+import type { GroupSpec } from '../../model/spec.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 
@@ -33,6 +36,29 @@ export const whyNoSuccessor = (record: GroupRecord, reportOf: Reports): string[]
   Object.values(record.members)
     .filter(({ name, role }) => name !== record.primary && role === 'replica')
     .flatMap((member) => lackOfData(record, member, reportOf(member.name)) ?? []);
+
+/** Names the way out if the group waits for the only members that are sure to have all commits. */
+export function onlyByForce(
+  spec: GroupSpec,
+  record: GroupRecord,
+  writers: readonly string[],
+  reportOf: Reports,
+): string[] {
+  const replica = Object.values(record.members).find(
+    ({ name, role, joined }) =>
+      role === 'replica' && joined && !writers.includes(name) && reportOf(name)?.ready === true,
+  );
+  const isStuck = (name: string): boolean => {
+    const report = reportOf(name);
+    if (report === null || report.empty) return !acceptsLostCommits(spec);
+    return report.error !== null || (record.promotion?.attempts ?? 0) > 0;
+  };
+  const stuck = writers.filter(isStuck).join(' and ');
+  if (replica === undefined || stuck === '' || !commitsAlone(spec, record)) return [];
+  return [
+    `${replica.name} may lack commits that only ${stuck} had: bring ${stuck} back, or give them up with \`pgorbit promote ${replica.name} --force\``,
+  ];
+}
 
 /** What the election of a group with voters still needs. */
 export function electionWait(record: GroupRecord, reportOf: Reports): string {

@@ -24,6 +24,7 @@ import { markUnheard, tellIfBehind } from './lost-wal.ts';
 import { awaitsNews } from './news.ts';
 import { proveByPromise } from './proof.ts';
 import { callOff, resume, unjoinedAbsentees } from './resume.ts';
+import { awaitedWriters } from './sole-copy.ts';
 import { beforeUnknownTimeline, cannotReach, forkBefore, nextTimeline } from './timelines.ts';
 import { mayElect } from './quorum.ts';
 import {
@@ -45,8 +46,8 @@ import { awaitsOldPrimary, isHandOver, oldPrimaryServes } from './hand-over.ts';
 import { stallTimeoutOf } from '../../model/stall.ts';
 
 /**
- * With `commit: async` there is no quorum that would prove anything. The members that answer within
- * this time are considered.
+ * Without voters there is no quorum that would prove anything. The replicas that answer within this
+ * time are considered.
  */
 const ASYNC_WAIT_MS = 1_000;
 /**
@@ -265,13 +266,16 @@ export function electAmong(
   const isFenced = (writer: Predecessor): boolean => cannotAcknowledge(context, writer);
   if (quorum === null || !promotion.predecessors.every(isFenced)) return false;
 
-  // Can the old primary simply continue, or does a switchover still need its WAL?
+  // Can the old primary simply continue, or is its WAL still needed?
   if (awaitsAbsentees(context, promotion)) return false;
   if (resume(context, promotion, promised)) return true;
   if (awaitsOldPrimary(context, promotion)) return false;
+  const writers = awaitedWriters(context, promotion);
+  if (!writers.every((name) => namesOf([...promised, ...quorum]).includes(name))) return false;
 
   // Who is promoted, and where does it get the WAL that it lacks?
-  const set = withOldPrimary(context, promotion, quorum, promised);
+  const handsOver = isHandOver(context, promotion) ? [promotion.primary!] : [];
+  const set = withWriters([...writers, ...handsOver], quorum, promised);
   const nomination = nominate(context, promotion, set);
   if (nomination === null) return false;
   const { best, isBehind } = nomination;
@@ -280,7 +284,9 @@ export function electAmong(
   proveByPromise(context, promised, best.position);
   markUnheard(context, promotion, namesOf(set), best.has);
   tellIfBehind(context, promotion, best);
-  beginPromotion(context, promotion, nomination, promised);
+  const { hasAllWal: _, ...withLoss } = promotion;
+  const hasHeardAll = writers.length === promotion.predecessors.length;
+  beginPromotion(context, hasHeardAll ? promotion : withLoss, nomination, promised);
   tellElected(context, nomination, [...promised, ...set]);
   return true;
 }
@@ -297,18 +303,17 @@ function awaitsAbsentees(context: Context, { restart }: Promotion): boolean {
   return awaitsNews(context, ...absentees.map(({ name }) => name));
 }
 
-/** In a switchover, adds the old primary to the electors if it has more WAL than all of them. */
-function withOldPrimary(
-  context: Context,
-  promotion: Promotion,
+/** Adds those of these former primaries to the electors that have more WAL than all of them. */
+const withWriters = (
+  writers: readonly string[],
   set: PromisedMember[],
   promised: PromisedMember[],
-): PromisedMember[] {
-  const old = promised.find(({ member }) => member.name === promotion.primary);
-  return old && isHandOver(context, promotion) && set.every((one) => byWal(old, one) < 0)
-    ? [...set, old]
-    : set;
-}
+): PromisedMember[] => [
+  ...set,
+  ...promised.filter(
+    (old) => writers.includes(old.member.name) && set.every((one) => byWal(old, one) < 0),
+  ),
+];
 
 const servesWal = (context: Context, { member }: PromisedMember): boolean =>
   context.report(member.name)?.ready === true && !isStopped(context, member.name);
@@ -416,12 +421,13 @@ function withoutStopped(context: Context, promised: PromisedMember[]): PromisedM
 function askToServe(context: Context, promotion: Promotion, { member }: PromisedMember): boolean {
   const { name, role, stoppedSince } = member;
   if (role !== 'replica' || promotion.source === name) return false;
+  const state = name === promotion.primary ? 'is down' : 'is not to be promoted';
   context.change({ promotion: { ...promotion, source: name } });
   context.tell({
     level: stoppedSince === undefined ? 'info' : 'error',
     kind: 'wal-needed',
     member: name,
-    message: `${name} has the most WAL, but ${stoppedSince === undefined ? 'is not to be promoted; starting it, so that the new primary can stream from it' : `is stopped on request; the election waits for \`pgorbit start ${name}\``}`,
+    message: `${name} has the most WAL, but ${stoppedSince === undefined ? `${state}; starting it, so that the new primary can stream from it` : `is stopped on request; the election waits for \`pgorbit start ${name}\``}`,
   });
   return true;
 }
@@ -491,7 +497,7 @@ function electors(
 }
 
 /**
- * With `commit: async`: whether all reachable replicas have promised, or the time to wait for them
+ * Without voters: whether all reachable replicas have promised, or the time to wait for them
  * is over.
  */
 function everyoneAnswered(context: Context, promised: string[], writers: string[]): boolean {

@@ -39,6 +39,9 @@ it('prefers the old primary to a loss of its WAL', () => {
   expect(scene.decide().promotion).toMatchObject({ phase: 'promote', candidate: 'n1' });
 });
 
-it('does without an old primary that cannot read its WAL', () => {
-  expect(afterKill().wait(16_000).promotion).toMatchObject({ phase: 'promote', candidate: 'n2' });
+it('does without an old primary that cannot read its WAL only if `commit: async` is written', () => {
+  const scene = afterKill();
+  expect(scene.wait(600_000).promotion?.phase).toBe('promise');
+  scene.spec.isCommitChosen = true;
+  expect(scene.wait(60_000).promotion).toMatchObject({ phase: 'promote', candidate: 'n2' });
 });

@@ -3,6 +3,7 @@
  * it. Such a loss takes a disk that went back in time and a second fault, such as an absent voter.
  */
 import { comparePositions, isUnknownTimeline, lsnNumber, type Context } from './context.ts';
+import { nextKeptNumber } from './keep.ts';
 import { startNewIncarnation } from './proof.ts';
 import { forkBefore } from './timelines.ts';
 import { areConclusive, askedMembers, hasSeveralDisks, voterSets } from './witnesses.ts';
@@ -163,8 +164,7 @@ export function wentBack(context: Context): boolean {
 
 /** Gives the member new data, and has its agent keep the present ones until a person deletes them. */
 function keep(context: Context, name: string, { loss, why, forked }: Finding): void {
-  const { members } = context.record;
-  const number = Math.max(...Object.values(members).map(({ kept }) => kept?.number ?? 0)) + 1;
+  const number = nextKeptNumber(context);
   const message =
     loss === 'likely'
       ? `acknowledged commits are probably lost: ${why}`

@@ -27,8 +27,10 @@ export function acceptMaintenance(
   request: MaintenanceRequest,
 ): { record: GroupRecord; events: Context['events'] } {
   const context = new Context(input, record);
-  if (request.kind !== 'stop') admitInGroup(context, request.kind);
+  if (request.kind !== 'stop' && request.kind !== 'accept-loss')
+    admitInGroup(context, request.kind);
   if (request.kind === 'resume') resume(context);
+  else if (request.kind === 'accept-loss') acceptLoss(context);
   else if (record.systemIdentifier === null)
     throw new PgorbitError('state-conflict', `group ${record.group} is still being created`, {
       hint: 'Try again when `pgorbit status` shows its primary.',
@@ -61,6 +63,17 @@ function resume(context: Context): void {
     level: 'info',
     kind: 'resumed',
     message: `group ${record.group} is no longer paused`,
+  });
+}
+
+function acceptLoss(context: Context): void {
+  const { isLossOpen, ...record } = context.record;
+  if (isLossOpen !== true) return;
+  context.record = record;
+  context.tell({
+    level: 'info',
+    kind: 'loss-accepted',
+    message: `the commits that group ${record.group} may have lost in a forced promotion were given up`,
   });
 }
 

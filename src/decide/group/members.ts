@@ -1,5 +1,6 @@
 /** Rules for the members' life cycle: they are added, moved, rewound and removed. */
 import { isUnknownTimeline, positionOf, streams, type Context } from './context.ts';
+import { keepStray, keptUnlessRewound } from './keep.ts';
 import { startRepair } from './proof.ts';
 import { joinsByPromise } from './recall.ts';
 import { forkBefore } from './timelines.ts';
@@ -29,6 +30,9 @@ export function newMember(context: Context, name: string): MemberRecord {
     provenIn: context.record.term,
     reinitAttempts: 0,
     reinitMethod: wanted.role === 'standby' ? 'rewind' : 'copy',
+    ...(wanted.role === 'standby' && {
+      kept: keptUnlessRewound(context, 1, 'they belonged to another cluster'),
+    }),
   };
 }
 
@@ -193,6 +197,7 @@ export function diverged(context: Context): boolean {
       : forked
         ? `its WAL on timeline ${position.timeline} ends at ${position.lsn}, but timeline ${next?.timeline} forked at ${next?.begin}`
         : 'it accepted writes although it is a replica, for example because somebody removed standby.signal';
+    if (onUnknownTimeline || !forked) keepStray(context, member.name, 'it has accepted writes');
     startRepair(context, member.name, {
       reinitAttempts: member.reinitAttempts + 1,
       reinitMethod: forked ? 'rewind' : 'copy',

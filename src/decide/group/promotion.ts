@@ -2,7 +2,7 @@
  * Rules for the loss of a primary: restart it in place, promote a replica, and deal with promotions
  * that fail.
  */
-import { keepsCommits } from './commit-safety.ts';
+import { keepsCommits, leavesWal } from './commit-safety.ts';
 import {
   candidates,
   leaseOverMs,
@@ -16,8 +16,10 @@ import { finish } from './finish.ts';
 import { awaitsReplicas, noNews } from './news.ts';
 import { carryProofOver, startRepair } from './proof.ts';
 import { repairRecalled, successor } from './recall.ts';
+import { awaitsAllWriters, withholdsFailover } from './sole-copy.ts';
 import { assignTimeline, nextTimeline, withTimelines } from './timelines.ts';
 import { hasSeveralDisks } from './witnesses.ts';
+import { isShard } from '../../model/commit.ts';
 import type { Promotion, WalPosition } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { ranOutOfSpace, restartDelayMs } from './full-disk.ts';
@@ -67,7 +69,7 @@ export function primarySilent(context: Context): boolean {
       (report.heardMs ?? 0) < HEARD_MS,
   );
   const next = heard ? undefined : successor(context);
-  if (next === undefined) return false;
+  if (next === undefined || withholdsFailover(context, primary.name, next)) return false;
   const interrupted = record.operation;
   startPromotion(context, next, { planned: false, operation: null });
   context.tell({
@@ -95,6 +97,8 @@ export function startPromotion(
   const old = record.primary === null ? null : context.member(record.primary);
   const elects = !traitsOf(context.spec).readsLeftWal;
   const { atLeast = null } = how;
+  const predecessors = old === null ? [] : [{ member: old.name, host: old.host }];
+  const hasAllWal = awaitsAllWriters(context, { predecessors, operation: how.operation });
   context.change({
     term: record.term + 1,
     primary: null,
@@ -103,7 +107,8 @@ export function startPromotion(
       candidate,
       timeline: assignTimeline(context),
       catchUp: null,
-      predecessors: old === null ? [] : [{ member: old.name, host: old.host }],
+      predecessors,
+      ...(hasAllWal && { hasAllWal }),
       primary: old?.name ?? null,
       acceptLoss: false,
       attempts: 0,
@@ -227,6 +232,7 @@ export function primaryDown(context: Context): boolean {
     spec.failover === 'automatic' && !isFull && (gone || report.cleanStop !== true) && !patient;
   if (isDue && next === undefined && awaitsReplicas(context)) return false;
   if (isDue && next !== undefined) {
+    if (gone && withholdsFailover(context, primary.name, next)) return false;
     const end = report.ended ? 'was stopped by its agent' : 'crashed';
     const what = gone ? 'has lost its data' : isAway ? 'has lost its storage' : end;
     const interrupted = record.operation;
@@ -298,16 +304,19 @@ export function promoted(context: Context): boolean {
   if (report.timeline !== 1 && report.history === null) return false;
   const { record, spec, input } = context;
   const { timelines } = record;
-  const isLossy =
-    (spec.sharding !== undefined || spec.isDatanode === true) &&
-    (promotion.candidate !== promotion.primary || promotion.acceptLoss) &&
-    !keepsCommits(promotion, spec, record, input.seen);
+  const isOther = promotion.candidate !== promotion.primary || promotion.acceptLoss;
+  const isLossy = isOther && isShard(spec) && !keepsCommits(promotion, spec, record, input.seen);
+  const hasLeftWal = leavesWal(promotion, spec, record);
   // The history may include timelines that failed candidates began before they were abandoned.
   context.change({
     primary: promotion.candidate,
     promotion: null,
     timelines: withTimelines(timelines, report.history ?? []),
     ...(isLossy && { lossyFailoverAt: new Date(input.date ?? 0).toISOString() }),
+    ...(isLossy && hasLeftWal && { isLossOpen: true }),
+    // With --accept-loss, a person has given up what the predecessors have.
+    ...(hasLeftWal &&
+      !promotion.acceptLoss && { lastLoss: { term, timeline: (report.timeline ?? 1) - 1 } }),
   });
   context.changeMember(promotion.candidate, { joined: true, provenIn: term, reinitAttempts: 0 });
   context.tell({

@@ -14,6 +14,7 @@
  */
 import { covers, type Context } from './context.ts';
 import { forgetDamage } from './damage.ts';
+import { keepIfLeftBehind } from './keep.ts';
 import { NO_TERM } from './quorum.ts';
 import { awaitsReplica } from './upgrade-followers.ts';
 import type { MemberRecord, WalPosition } from '../../model/record.ts';
@@ -30,7 +31,7 @@ export function followerName(context: Context, member: MemberRecord): string {
 
 /** Whether the data of the member's present incarnation are to be kept as `wal-lost`. */
 export const isToBeKept = ({ incarnation, kept }: MemberRecord): boolean =>
-  incarnation <= (kept?.incarnation ?? 0);
+  incarnation <= (kept?.incarnation ?? 0) && kept?.unlessRewound !== true;
 
 type Repair = Partial<Pick<MemberRecord, 'reinitAttempts' | 'reinitMethod' | 'automatic'>>;
 
@@ -59,6 +60,7 @@ export function startNewIncarnation(context: Context, name: string, how: Repair 
  */
 export function startRepair(context: Context, name: string, how: Repair = {}): void {
   const { incarnation, joined } = context.member(name);
+  keepIfLeftBehind(context, name);
   startNewIncarnation(context, name, how);
   const forked = context.member(name).reinitMethod === 'rewind';
   if (joined && !traitsOf(context.spec).readsLeftWal)

@@ -170,7 +170,7 @@ describe('a member whose repair has begun', () => {
     [false, undefined],
   ])('replaces an asynchronous primary only if that holds a lease: %s', (hasJoined, candidate) => {
     const scene = new Scene(['n1', 'n2']);
-    Object.assign(scene.spec, { storage: 'local', volume: null, commit: 'async' });
+    Object.assign(scene.spec, { storage: 'local', volume: null, isCommitChosen: true });
     const former = hasJoined ? { former: { incarnation: 1, replacedBy: 2 } } : {};
     Object.assign(scene.member('n2'), { incarnation: 2, joined: false, ...former });
     scene.quiet('n1').report('n2', { incarnation: 2, streamingFrom: null }).decide(ABSENT_MS);

@@ -53,7 +53,7 @@ export const hasUntriedData = (member: MemberRecord, report: MemberReport | null
 
 /** Whether an election could end without the primary. */
 const mayElectOthers = (context: Context): boolean =>
-  context.spec.commit === 'async' && context.record.voters.length === 0
+  context.record.voters.length === 0
     ? !traitsOf(context.spec).readsLeftWal
     : hasSeveralDisks(context);
 

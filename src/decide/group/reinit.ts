@@ -34,7 +34,7 @@ export function beginReinit(context: Context, request: Request, id: string): voi
   const { member: name, from } = request;
   refuseMember(context, name);
   refuseSource(context, request);
-  if (request.force !== true) refuseWithoutRoom(context, name);
+  if (request.force !== true && request.acceptLoss !== true) refuseWithoutRoom(context, name);
   const waits = votes(context, name) && request.force !== true;
   if (waits && !othersHave(context, name, 0))
     throw new PgorbitError(
@@ -52,7 +52,10 @@ export function beginReinit(context: Context, request: Request, id: string): voi
     step: 'drain',
     drainMs: 0,
     cut: true,
-    reinit: from === undefined ? {} : { from },
+    reinit: {
+      ...(from !== undefined && { from }),
+      ...(request.acceptLoss === true && { acceptLoss: true }),
+    },
   };
   context.change({ operation });
   if (!waits) replaceData(context, operation, name);
@@ -145,9 +148,15 @@ export function othersHave(context: Context, name: string, lsn: number): boolean
 }
 
 function replaceData(context: Context, operation: Reinit, name: string): void {
+  const { acceptLoss, ...asked } = operation.reinit ?? {};
+  const before = context.member(name);
   startRepair(context, name, { reinitMethod: 'copy', reinitAttempts: 0 });
-  const { incarnation } = context.member(name);
-  context.changeMember(name, { reinit: { ...operation.reinit, incarnation } });
+  const { incarnation, kept } = context.member(name);
+  context.changeMember(name, {
+    reinit: { ...asked, incarnation },
+    ...(acceptLoss && { givenUp: before.incarnation }),
+    ...(acceptLoss && kept && { kept: { ...kept, incarnation: 0 } }),
+  });
   context.change({ operation: { ...operation, step: 'attach' } });
   context.tell({
     level: 'info',

@@ -3,6 +3,7 @@
  * data. A member that is behind, paused, full or cut off only has to wait.
  */
 import { followedBy, isUnknownTimeline, lsnNumber, streams, type Context } from './context.ts';
+import { keepStray } from './keep.ts';
 import { hasReadyPrimary } from './members.ts';
 import { startRepair } from './proof.ts';
 import { othersHave, votes } from './reinit.ts';
@@ -39,6 +40,14 @@ export function evidenceAgainst({ record, reportOf }: GroupView, name: string): 
   const report = reportOf(name);
   if (member?.goal.kind !== 'follow' || report?.incarnation !== member.incarnation) return null;
   if (report.error !== null && blamesData(report.error)) return report.error.message;
+  return foreignWalOf({ record, reportOf }, report);
+}
+
+/** Says that the member has WAL which the primary lacks; null if nothing shows that. */
+function foreignWalOf(
+  { record, reportOf }: Omit<GroupView, 'spec'>,
+  report: MemberReport,
+): string | null {
   const primary = reportOf(record.primary ?? '');
   if (primary?.history == null || primary.goalTerm !== record.term) return null;
   if (report.timeline === null || report.goalTerm !== record.term) return null;
@@ -167,6 +176,8 @@ function repair(context: Context, member: MemberRecord, evidence: string): boole
     context.remember(key, 1);
     return false;
   }
+  const foreign = foreignWalOf(viewOf(context), context.report(name)!);
+  if (foreign !== null) keepStray(context, name, foreign);
   startRepair(context, name, { reinitAttempts: reinitAttempts + 1, reinitMethod, automatic: true });
   context.tell({
     level: 'warning',

@@ -18,6 +18,7 @@ import {
 } from './context.ts';
 import { isDamaged, noteCheck } from './damage.ts';
 import { beginReinit } from './reinit.ts';
+import { commitsAlone } from './commit-safety.ts';
 import { finish, RESULTS_KEPT } from './finish.ts';
 import { refuseForMaintenance } from './maintenance.ts';
 import { noNews, refuseUnknown } from './news.ts';
@@ -83,16 +84,21 @@ function cancel(context: Context, id: string, why: string): void {
   else finish(context, false, why);
 }
 
-function wishOf({ operation, promotion }: GroupRecord, request: OperateRequest): Wish {
+/** Whether the request takes over a promotion that may wait for a former primary (sole-copy.ts). */
+const endsWait = ({ spec, record }: Context, { force }: { force: boolean }): boolean =>
+  force && commitsAlone(spec, record) && record.operation?.kind !== 'promote';
+
+function wishOf(context: Context, request: OperateRequest): Wish {
+  const { operation, promotion } = context.record;
   if (request.kind === 'reload' && request.reset !== undefined) return 'reset';
-  if (request.kind === 'promote' && request.acceptLoss && promotion !== null)
-    return 'promote-again';
+  if (request.kind === 'promote' && promotion !== null)
+    if (request.acceptLoss || endsWait(context, request)) return 'promote-again';
   const copied = operation?.kind === 'reclone' ? operation.current : null;
   return request.kind === 'reinit' && request.member === copied ? 'reinit-again' : request.kind;
 }
 
 function begin(context: Context, request: OperateRequest & Reasoned, id: string): void {
-  const yielding = admitInGroup(context, wishOf(context.record, request));
+  const yielding = admitInGroup(context, wishOf(context, request));
   refuseForSite(context, request);
   refuseForMaintenance(context, request);
   if (yielding !== null)
@@ -192,7 +198,7 @@ function operationFor(
         (!context.report(record.primary ?? '')?.ready || deletedImageOf(context))
       )
         return promotionAcceptingLoss(context, request, id);
-      if (record.promotion !== null) {
+      if (record.promotion !== null && !endsWait(context, request)) {
         throw new PgorbitError(
           'state-conflict',
           `group ${record.group} is busy: ${record.promotion.candidate} is being promoted`,

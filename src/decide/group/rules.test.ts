@@ -303,6 +303,13 @@ const TESTS: Record<string, () => void> = {
     const scene = new Quorum().report('n1', FULL);
     expect(scene.wait(3_000).operation).toMatchObject({ kind: 'switchover', to: 'n2' });
   },
+  'give-up-writers'() {
+    const scene = new Quorum({ voters: ['n1'] }).report('n1', down(false));
+    scene.decide();
+    scene.ask({ kind: 'promote', group: 'main', member: 'n2', force: true, acceptLoss: false });
+    expect(scene.decide()).toMatchObject({ voters: [], promotion: { operation: 'op' } });
+  },
+
   'keep-full-primary'() {
     const scene = new Quorum({ voters: [] }).report('n1', {
       ...FULL,
@@ -978,19 +985,19 @@ it('a new standby starts with incarnation 2, so that any data supplied by the us
 
 describe('an election on local storage', () => {
   /**
-   * A group with asynchronous commit whose primary n1 has crashed. n2 and n3 have promised. n3 has
-   * more WAL, but is being removed.
+   * A group with asynchronous commit whose primary n1 has lost its data. n2 and n3 have promised.
+   * n3 has more WAL, but is being removed.
    */
   function withLeaver(): Scene {
     const scene = new Scene();
-    Object.assign(scene.spec, { storage: 'local', volume: null });
+    Object.assign(scene.spec, { storage: 'local', volume: null, isCommitChosen: true });
     scene.report('n1', down(false));
     scene.decide();
     delete scene.spec.members['n3'];
     for (const [name, lsn] of Object.entries({ n2: '0/100', n3: '0/200' }))
       scene.report(name, { goalTerm: 2, promised: { term: 2, timeline: 1, lsn } });
     scene.record!.members['n3'] = memberRecord('n3', { goal: { kind: 'remove' } });
-    return scene.report('n1', { goalTerm: 2 });
+    return scene.report('n1', { goalTerm: 2, empty: true });
   }
 
   it('follows the example in docs/architecture/quorum.md', () => {

@@ -21,6 +21,7 @@ import { reinitialize } from './repair.ts';
 import { forgetReplaced, restoreInPlace } from './restore.ts';
 import { isSwitching } from './restore-goals.ts';
 import { recordSlots } from './slots.ts';
+import { giveUpWriters } from './sole-copy.ts';
 import { primaryHung } from './stall.ts';
 import { demoted, leaderLost, takeOverSite } from './standby-site.ts';
 import { learnTimelines } from './timelines.ts';
@@ -75,6 +76,8 @@ export const RULES: Rule[] = [
   { name: 'note-full-primary', whilePaused: true, apply: noteFullPrimary },
   // A switchover from a full primary would lose commits, and is called off.
   { name: 'keep-full-primary', whilePaused: true, apply: keepFullPrimary },
+  // Without a quorum: a person's word lets an election do without the WAL of a former primary.
+  { name: 'give-up-writers', whilePaused: true, apply: giveUpWriters },
   // Local storage: enough members have promised the term, so it is known who has the most WAL.
   { name: 'elect', whilePaused: true, apply: elect },
   // The election does not end without a voter whose data were to be rewound or replaced.
@@ -160,6 +163,7 @@ const HAND_OVER_RULES: Rule[] = named(
   'created',
   'amend',
   'forget',
+  'give-up-writers',
   'elect',
   'recall',
   'promoted',

@@ -136,7 +136,7 @@ function successorOf(
 ): { name: string } | { why: string } {
   const { spec } = context;
   if (!losesNothing(context))
-    return { why: 'without `commit: quorum`, a failover could lose commits' };
+    return { why: 'without quorum commit, a failover could lose commits' };
   // The storage host may be silent only to the primary. No member to which it is can be a candidate.
   const isSilent = problemOf(context, primary, 'storage-silent') !== undefined;
   const { movesImage } = traitsOf(spec);

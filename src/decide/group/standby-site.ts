@@ -13,10 +13,11 @@ import {
   type Context,
 } from './context.ts';
 import { finish } from './finish.ts';
+import { keepUnlessRewound } from './keep.ts';
 import { newMember } from './members.ts';
 import { awaitsNews } from './news.ts';
 import { proveByTimeline, isToBeKept, startNewIncarnation } from './proof.ts';
-import { nextTimeline } from './timelines.ts';
+import { newestTimeline, nextTimeline } from './timelines.ts';
 import type { MemberRecord } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
 
@@ -79,9 +80,14 @@ export function demoted(context: Context): boolean {
     promotion: null,
     voters: [],
     voterChange: null,
+    ...(!input.site.handedOver && {
+      lastLoss: { term: record.term + 1, timeline: newestTimeline(record, input.seen) },
+    }),
   });
   for (const member of Object.values(record.members)) {
-    if (isToBeKept(member) || (!input.site.handedOver && writers.has(member.name)))
+    const hasWritten = !input.site.handedOver && writers.has(member.name);
+    if (hasWritten) keepUnlessRewound(context, member.name, 'the other site was promoted by force');
+    if (isToBeKept(member) || hasWritten)
       startNewIncarnation(context, member.name, { reinitMethod: 'rewind', automatic: true });
   }
   context.tell({

@@ -2,6 +2,7 @@
  * Determines the voters of a quorum group. The set changes by one member at a time, and until a
  * change is confirmed, an election needs the agreement of both the old and the new set.
  */
+import { votersOf } from '../../model/commit.ts';
 import { isMember, lsnNumber, streams, type Context } from './context.ts';
 import { acknowledgementsOf, synchronousNames } from './quorum.ts';
 
@@ -56,16 +57,30 @@ function nextVoters(context: Context, primary: string): string[] | null {
   const wanted = (name: string): boolean =>
     quorum &&
     (name === primary || (isMember(context, name) && record.members[name]?.role !== 'standby'));
-  if (!voters.includes(primary) && quorum) return [...voters, primary].sort();
+  if (!voters.includes(primary) && quorum)
+    return voters.length === 0 && awaitsMajority(context, primary)
+      ? null
+      : [...voters, primary].sort();
   const added = Object.keys(record.members)
     .sort()
     .find((name) => !voters.includes(name) && wanted(name) && keepsUp(context, name, primary));
   // Wait for the next decision, so that an addition that was just reverted is not repeated at once.
   if (added !== undefined && context.heldFor(`add-voter:${added}`, true) > 0)
     return [...voters, added].sort();
-  const gone =
-    voters.find((name) => name !== primary && !wanted(name)) ?? (quorum ? undefined : voters[0]);
+  // The voters that stay have to confirm the change, so those that can't go first.
+  const use = (name: string): number =>
+    2 * Number(streams(context, name)) + Number(isMember(context, name));
+  const [gone = quorum ? undefined : voters[0]] = voters
+    .filter((name) => name !== primary && !wanted(name))
+    .sort((a, b) => use(a) - use(b));
   return gone === undefined ? null : voters.filter((name) => name !== gone);
+}
+
+/** Nobody has asked for the default mode, so its start must not keep commits waiting. */
+function awaitsMajority(context: Context, primary: string): boolean {
+  const wanted = votersOf(context.spec);
+  const ready = wanted.filter((name) => name === primary || keepsUp(context, name, primary));
+  return context.spec.isCommitChosen === false && 2 * ready.length <= wanted.length;
 }
 
 /**

@@ -5,6 +5,7 @@
  * member whose present process has caught up with the primary. If a majority of the voters are
  * witnesses, their promises decide. Otherwise the election waits for all members.
  */
+import { hasQuorum } from './commit-safety.ts';
 import { lsnNumber, positionOf, streams, type Context } from './context.ts';
 import { isMajority } from './quorum.ts';
 import { processOf } from '../../model/compat.ts';
@@ -25,8 +26,7 @@ export const hasSeveralDisks = (context: Context): boolean =>
   !traitsOf(context.spec).onVolume && voterSets(context).some((set) => set.length > 1);
 
 /** Whether every commit needs another voter, so that the promises of the others stop the primary. */
-export const arePromisesAFence = ({ record: { voters, voterChange } }: Context): boolean =>
-  voters.length > 1 && (voterChange === null || voterChange.to.length > 1);
+export const arePromisesAFence = ({ record }: Context): boolean => hasQuorum(record);
 
 export const isWitness = (context: Context, name: string): boolean =>
   context.member(name).caughtUp === processOf(context.report(name));

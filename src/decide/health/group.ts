@@ -6,13 +6,14 @@ import type {
   RouterStatus,
   RepositoryStatus,
 } from '../../model/api.ts';
+import { awaitsLostPrimary, isQuorumDue, noFailover } from '../../model/commit.ts';
 import { degradedIf, reason, type Reason } from '../../model/health.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import type { MemberProblem, MemberReport } from '../../model/report.ts';
 import type { SiteStatus } from '../../model/site.ts';
 import type { GroupSpec } from '../../model/spec.ts';
 import { STALL_PROBLEMS, stallKindOf } from '../../model/stall.ts';
-import { electionWait, whyNoSuccessor } from '../group/election-wait.ts';
+import { electionWait, onlyByForce, whyNoSuccessor } from '../group/election-wait.ts';
 import { acknowledgementsOf } from '../group/quorum.ts';
 import { stallOf } from '../group/stall.ts';
 import * as shown from './reasons.ts';
@@ -52,7 +53,14 @@ export function judgeGroup(look: Look): Reason[] {
   if (!look.settled && record.primary !== null) return [reason('manifest-changed')];
   if (record.promotion !== null) return [promotionReason(look, record)];
   if (record.primary === null) return [reason('primary-creating')];
-  return (record.standbySite === true ? judgeStandby : judgePrimary)(look, record, record.primary);
+  if (record.standbySite === true) return judgeStandby(look, record, record.primary);
+  return [...judgePrimary(look, record, record.primary), ...commitReasons(look.spec, record)];
+}
+
+function commitReasons(spec: GroupSpec, { isLossOpen }: GroupRecord): Reason[] {
+  const open = isLossOpen === true ? [reason('loss-open', spec.name)] : [];
+  if (isQuorumDue(spec)) return [...open, reason('quorum-due', spec.name)];
+  return awaitsLostPrimary(spec) ? [...open, noFailover(spec)] : open;
 }
 
 function judgePrimary(look: Look, record: GroupRecord, name: string): Reason[] {
@@ -94,7 +102,10 @@ function judgePrimary(look: Look, record: GroupRecord, name: string): Reason[] {
     primary?.state === 'unknown'
       ? primaryUnknown(look, primary)
       : reason('primary-failed', name, { detail: primary?.error?.message ?? how });
-  const others = own.severity === 'down' ? whyNoSuccessor(record, reportOf) : [];
+  const others =
+    own.severity === 'down'
+      ? [...whyNoSuccessor(record, reportOf), ...onlyByForce(look.spec, record, [name], reportOf)]
+      : [];
   return [own, ...others.map((detail) => reason('no-successor', '', { detail }))];
 }
 
@@ -162,7 +173,7 @@ export function upgradeReason(
 }
 
 function promotionReason({ reportOf, spec }: Look, record: GroupRecord): Reason {
-  const { phase, candidate, attempts = 0 } = record.promotion!;
+  const { phase, candidate, predecessors, attempts = 0 } = record.promotion!;
   const term = String(record.term);
   if (phase !== 'promise')
     return reason('promoting', candidate, { term, failed: String(attempts) });
@@ -170,7 +181,10 @@ function promotionReason({ reportOf, spec }: Look, record: GroupRecord): Reason 
     record.voters.length === 0
       ? ['the members report their WAL positions', ...whyNoSuccessor(record, reportOf)]
       : [electionWait(record, reportOf)];
-  return reason('electing', '', { term, detail: [...wait, ...obstacles(record, spec)].join('; ') });
+  const writers = predecessors.map(({ member }) => member);
+  const force = onlyByForce(spec, record, writers, reportOf);
+  const detail = [...wait, ...force, ...obstacles(record, spec)].join('; ');
+  return reason('electing', '', { term, detail });
 }
 
 /** How the administrator's decisions may hold up an election. */
@@ -232,14 +246,15 @@ function troubles(look: Look, record: GroupRecord): Reason[] {
           (member) => member.state === 'streaming' && member.role !== 'standby' && !member.voter,
         )
       : [];
+  const { voterChange } = record;
   // The voters have not changed yet, because the group is still being created or `commit` was just
   // changed.
   const begins =
     record.standbySite !== true &&
-    (spec.commit === 'quorum') !== record.voters.length > 0 &&
-    troubled.length === 0 &&
-    voiceless.length === 0;
-  const { voterChange } = record;
+    voterChange === null &&
+    (spec.commit === 'quorum'
+      ? record.voters.length < 2
+      : record.voters.length > 0 && troubled.length === 0);
   return [
     shown.stoppedMembers(members),
     troubled.map((member) =>
@@ -264,7 +279,7 @@ function troubles(look: Look, record: GroupRecord): Reason[] {
       ...shown.archiveFailing(archive, nameOf(archive)),
       ...archiveMoving(record, archive, nameOf(archive)),
     ]),
-    begins && voterChange === null ? reason('voters-unchosen') : [],
+    begins ? reason('voters-unchosen', '', { commit: spec.commit }) : [],
     repositories.flatMap(({ archive, backups }) => shown.backupProblems(backups, nameOf(archive))),
   ].flat();
 }

@@ -49,8 +49,11 @@ export interface RewindOptions {
   sourceName: string;
   /** Called with the number of bytes received, and the total. */
   onProgress: (progress: { done: number; total: number }) => void;
-  /** Awaited before anything in the data directory is changed, with the bytes by which it grows. */
-  beforeWriting: (growth: number) => Promise<void>;
+  /**
+   * Awaited before anything in the data directory is changed, with the bytes by which it grows, and
+   * the number of clients' commits that are undone.
+   */
+  beforeWriting: (growth: number, commits: number) => Promise<void>;
   signal: AbortSignal;
 }
 
@@ -144,7 +147,7 @@ export async function rewind(options: RewindOptions): Promise<RewindResult> {
     if (isAncestor(history, { timeline: from, lsn: end })) {
       if (end !== fork.lsn || !(await hasPartialRecord(reader, end))) return nothing;
       const cut = await cutting();
-      await options.beforeWriting(0);
+      await options.beforeWriting(0, 0);
       await whenSpace(() => cutWal(cut), signal);
       await syncTree(walDir);
       return { ...nothing, how: 'cut' };
@@ -167,7 +170,7 @@ export async function rewind(options: RewindOptions): Promise<RewindResult> {
     const cut = await cutting();
     signal.throwIfAborted();
 
-    await options.beforeWriting(growthOf(plan, listing));
+    await options.beforeWriting(growthOf(plan, listing), discarded.commits);
     const bytes = await perform(options, source, sourceControl, plan, start, cut);
     return {
       ...nothing,

@@ -5,6 +5,7 @@
  */
 import type { ErrorReport } from '../../system/errors.ts';
 import type { Goal, MemberRecord, PromisedPosition, WalPosition } from '../../model/record.ts';
+import { keeps } from '../../model/repair.ts';
 import { unknownGoal } from '../../contract/release.ts';
 import type { Absence } from '../storage/storage.ts';
 
@@ -287,8 +288,9 @@ function follow({ facts, member, term }: StepInput): Step {
   const { data } = facts;
   if (data === null || data.incarnation < member.incarnation) {
     if (facts.process !== 'none') return { do: 'stop', mode: 'fast' };
-    // A rewind would erase the WAL for which the data are kept.
-    const mayRewind = data !== null && data.incarnation > (member.kept?.incarnation ?? -1);
+    // A rewind would erase the WAL for which the data are kept, unless it looks for commits first.
+    const { kept } = member;
+    const mayRewind = data !== null && (!keeps(kept, data.incarnation) || kept.unlessRewound);
     if (mayRewind && member.reinitMethod === 'rewind' && !facts.rewindFailed)
       return { do: 'rewind' };
     return data !== null || facts.debris ? { do: 'set-aside' } : { do: 'attach' };

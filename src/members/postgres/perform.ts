@@ -222,7 +222,16 @@ async function setAside(member: Member): Promise<void> {
     holding.kind === 'data' && member.wal.folder === null
       ? await member.data.walLink().catch(() => null)
       : null;
-  await storage.setAside(orders.record.kept);
+  const { kept } = orders.record;
+  const before = kept?.unlessRewound ? await storage.kept() : null;
+  await storage.setAside(kept);
+  const folder = before && (await storage.kept()).find((one) => !before.includes(one));
+  if (kept && folder)
+    member.tell({
+      level: 'error',
+      kind: 'wal-lost',
+      message: `${place.member}: ${kept.message}; they are kept in ${folder}, and it gets a new copy`,
+    });
   if (link !== null)
     member.tell({
       level: 'warning',

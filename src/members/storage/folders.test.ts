@@ -85,7 +85,7 @@ function rewinding(place: Place, rewind: Member['data']['rewind']): Member {
 test('the data of an interrupted rewind are set aside, not deleted', async () => {
   const place = await placed('h1');
   const member = rewinding(place, async ({ beforeWriting }) => {
-    await beforeWriting(0);
+    await beforeWriting(0, 0);
     throw new Error('killed');
   });
   await rewindMember(member, AbortSignal.timeout(120_000));

@@ -6,6 +6,7 @@ import { basename, dirname, join, relative } from 'node:path';
 import type { DiskSpace, DiskUsage } from '../../model/disk.ts';
 import { BEFORE_RESTORE } from '../../model/images.ts';
 import type { MemberRecord } from '../../model/record.ts';
+import { keeps } from '../../model/repair.ts';
 import type { KeptFolder } from '../../model/restore.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { lockedError } from '../../volume/lock.ts';
@@ -113,7 +114,9 @@ export abstract class Folders {
     if (incarnation === 0) return this.discard();
     const replaced = this.orders().record.replaced?.find((one) => incarnation <= one.incarnation);
     if (replaced !== undefined) return this.moveAside(`${REPLACED}${replaced.number}`, false);
-    if (kept === undefined || incarnation > kept.incarnation)
+    // A rewind that has begun to write has found no commit to keep.
+    const isCleared = kept?.unlessRewound && holding.kind === 'data' && holding.marker.rewinding;
+    if (!keeps(kept, incarnation) || isCleared)
       return incarnation <= (this.orders().record.givenUp ?? 0)
         ? this.discard()
         : this.moveAside(`${ASIDE}${incarnation}`, true);

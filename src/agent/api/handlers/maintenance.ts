@@ -43,6 +43,11 @@ export const MAINTENANCE_HANDLERS = {
       return {};
     }),
 
+  'POST /v1/accept-loss': async (agent, { group }, context) => {
+    await agent.decider.maintain({ kind: 'accept-loss', group }, begunBy(context).by);
+    return {};
+  },
+
   'POST /v1/overrule-lock-out': (agent, _, context) =>
     agent.changes.inTurn(async () => {
       await overruleLockOut(agent, begunBy(context).by);

@@ -24,7 +24,12 @@ export class Cluster extends Scene {
     if (kind === 'network') this.addHost('store', false);
     const volume = { name: 'main', path: '/v', driver: 'auto', size: null } as const;
     if (kind === 'quorum' || kind === 'async')
-      Object.assign(this.spec, { storage: 'local', volume: null, commit: kind });
+      Object.assign(this.spec, {
+        storage: 'local',
+        volume: null,
+        commit: kind,
+        isCommitChosen: true,
+      });
     else this.volumes['main'] = kind === 'network' ? { ...volume, host: 'store' } : volume;
     if (kind === 'quorum') this.record!.voters = names;
     this.witness(...names.slice(1));

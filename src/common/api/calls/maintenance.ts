@@ -21,6 +21,14 @@ export const resume = call({
   answer: nothing,
 });
 
+export const acceptLoss = call({
+  name: 'POST /v1/accept-loss',
+  summary: 'Ends the degraded state that a forced promotion has left in a sharded cluster',
+  leader: true,
+  request: z.strictObject({ group: name }),
+  answer: nothing,
+});
+
 export const overruleLockOut = call({
   name: 'POST /v1/overrule-lock-out',
   summary: 'Starts a cluster again that was declared lost',

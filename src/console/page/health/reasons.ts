@@ -40,6 +40,7 @@ const WORDS: Record<ReasonCode, [en: string, zh: string]> = {
   'member-leaving': ['%s is being removed', '正在移除 %s'],
   'voters-changing': ['the voters are changing', '正在变更投票成员'],
   'voters-unchosen': ['the voters are being chosen', '正在确定投票成员'],
+  'loss-open': ['a forced promotion may have lost commits', '强制提升可能丢失了提交'],
   'router-unknown': [
     'the state of a router or PgBouncer on %s is not known',
     '%s 上的路由器或 PgBouncer 状态未知',
@@ -61,6 +62,14 @@ const WORDS: Record<ReasonCode, [en: string, zh: string]> = {
   ],
   other: ['not everything is as the manifest says', '现状与清单不完全一致'],
   paused: ['the cluster is paused: nobody would take over', '集群已暂停：主库出事时无人接管'],
+  'no-failover': [
+    'no failover after a lost machine without quorum commit',
+    '没有多数派提交，机器宕机后不会故障切换',
+  ],
+  'quorum-due': [
+    'quorum commit begins once all agents are upgraded',
+    '所有 agent 升级后启用多数派提交',
+  ],
   'change-stuck': ['a change is held up', '变更卡住了'],
   'volume-full': ['the volume %s needs attention', '卷 %s 需要注意'],
   'sharing-lost': [

@@ -258,7 +258,7 @@ const WARNINGS: readonly Row[] = [
         setting('synchronous_standby_names').includes('*')
           ? "the source's synchronous_standby_names has `*`, so its commits may wait for the new cluster, or count it as their standby"
           : "the source's synchronous_standby_names is not carried over",
-        'in the new cluster, `commit: quorum` makes commits wait for other members',
+        'in the new cluster, commits wait for other members if the group has three voters, or `commit: quorum`',
       ],
   ],
   [

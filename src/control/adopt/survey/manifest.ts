@@ -23,11 +23,9 @@ hosts:
 groups:
   main:
     storage: local
-    # A commit is acknowledged when two of the three members have it.
-    commit: quorum
     # One address for clients, which stays the same when the primary changes.
     router: true
-    # Two copies of the data. The logger stores only WAL.
+    # Two copies of the data. The logger stores only WAL. A commit is acknowledged when two of the three have it.
     members:
       n1: { host: h1, role: primary }
       n2: { host: h2, role: replica }

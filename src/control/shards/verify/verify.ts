@@ -17,6 +17,8 @@ export interface VerifyRequest {
   /** Default: all databases. */
   database: string | undefined;
   repair: boolean;
+  /** Whether a sound result ends the degraded state that a forced promotion has left. */
+  acceptLoss: boolean;
 }
 
 export interface Verified {
@@ -39,6 +41,10 @@ export function verify(control: Control, request: VerifyRequest): Promise<Verifi
     if (gtm.usesCitus && request.repair)
       throw new PgorbitError('usage', 'the tables of Citus cannot be repaired by pgorbit', {
         hint: 'leave out --repair to compare the copies of reference tables',
+      });
+    if (request.acceptLoss && request.database !== undefined)
+      throw new PgorbitError('usage', '--accept-loss concerns all databases', {
+        hint: 'leave out --db',
       });
     for (const note of superuserNotes(gtm)) control.progress.note(note);
     const servers = await reachShards(control, cluster);
@@ -70,6 +76,9 @@ export function verify(control: Control, request: VerifyRequest): Promise<Verifi
     }
     const left = results.faults.filter(({ repaired }) => !repaired);
     const advice = [...new Set(left.map((fault) => adviceFor(fault, gtm.usesCitus === true)))];
+    if (request.acceptLoss && left.length === 0)
+      for (const group of [gtm.name, ...gtm.sharding!.datanodes])
+        await cluster.call('POST /v1/accept-loss', { group }, { signal: control.signal });
     return { sound: left.length === 0, ...results, advice };
   });
 }

@@ -5,7 +5,7 @@
 import { watchSource } from '../../../engine/rewind/source.ts';
 import { PgorbitError, toReport } from '../../../system/errors.ts';
 import { displayName } from '../../../decide/group/goals.ts';
-import { orStartAfresh } from '../../../model/repair.ts';
+import { keeps, orStartAfresh } from '../../../model/repair.ts';
 import type { Member } from '../member.ts';
 import { ownTablespaces } from '../tablespaces.ts';
 import { hasReplaced } from '../../../model/restore.ts';
@@ -18,6 +18,8 @@ import { disksOf, waitForRoom } from '../../../model/space.ts';
 const SPARE_MS = 100;
 /** One death of an agent may have any cause. After this many, the rewind counts as failed. */
 const MOST_DEATHS = 3;
+
+const countOf = (commits: number): string => `${commits} ${commits === 1 ? 'commit' : 'commits'}`;
 
 /**
  * Before the first change, the marker file is set to incarnation 0, so that the data count as
@@ -62,10 +64,15 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
         member.nowDoing(
           `rewinding to ${displayName(from)}: ${Math.floor((100 * done) / Math.max(1, total))} %`,
         ),
-      beforeWriting: async (growth) => {
-        await requireRoom(member, growth);
+      beforeWriting: async (growth, commits) => {
         const holding = await member.folder.holding();
         const rewinding = holding.kind === 'data' ? holding.marker.incarnation : 0;
+        if (commits > 0 && keeps(record.kept, rewinding))
+          throw new PgorbitError(
+            'unsafe',
+            `that would erase ${countOf(commits)} that ${displayName(from)} never received`,
+          );
+        await requireRoom(member, growth);
         await machine.writeMarker(place.dir, { ...member.folder.marker(0, term), rewinding });
         begun = true;
         await ownTablespaces(member);
@@ -73,11 +80,10 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
     });
     if (discarded !== undefined) {
       const { commits, firstMs, lastMs } = discarded;
-      const isQuorum = orders.spec.commit === 'quorum';
       member.tell({
-        level: isQuorum ? 'info' : 'warning',
+        level: 'info',
         kind: 'commits-discarded',
-        message: `${place.member}: the rewind has discarded ${commits} ${commits === 1 ? 'commit' : 'commits'} that ${displayName(from)} never received, from ${fork} on timeline ${timeline} (${new Date(firstMs).toISOString()} to ${new Date(lastMs).toISOString()}); ${isQuorum ? 'the quorum had not confirmed them, unless the promotion was forced' : 'clients may have been told that they succeeded'}`,
+        message: `${place.member}: the rewind has discarded ${countOf(commits)} that ${displayName(from)} never received, from ${fork} on timeline ${timeline} (${new Date(firstMs).toISOString()} to ${new Date(lastMs).toISOString()}); no quorum had confirmed them`,
       });
     }
     await member.storage.releaseLeftWal();
@@ -143,7 +149,7 @@ async function requireRoom({ storage, place, orders }: Member, dataBytes: number
   if (space === null) return;
   const refusal = waitForRoom('rewind', [{ disk: disksOf(place.member, space).data, dataBytes }], {
     hasAside: hasReplaced(orders.record),
-    otherwise: orStartAfresh(place.member, place.dataDir),
+    otherwise: orStartAfresh(place.member),
   });
   if (refusal !== null) throw PgorbitError.fromReport(refusal);
 }
