@@ -25,6 +25,7 @@ import type { SessionOptions } from './session.ts';
 import {
   AGENT_PORT,
   CLUSTER,
+  commitsByQuorum,
   DATABASES,
   manifestOf,
   OPS,
@@ -160,12 +161,11 @@ export class ChaosCluster {
     const absent = Object.keys(this.topology.members)
       .filter((name) => !group.members.some((member) => member.name === name))
       .map((name) => `${name} is missing`);
-    const mute =
-      this.topology.storage !== 'local'
-        ? []
-        : group.members
-            .filter((member) => !member.voter)
-            .map((member) => `${member.name} does not vote`);
+    const mute = !commitsByQuorum(this.topology)
+      ? []
+      : group.members
+          .filter((member) => !member.voter)
+          .map((member) => `${member.name} does not vote`);
     const extra = group.members
       .filter((member) => this.topology.members[member.name] === undefined)
       .map((member) => `${member.name} is still there`);

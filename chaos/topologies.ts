@@ -48,6 +48,8 @@ const SHAPES = {
   'three-node': { storage: 'local', roles: ['primary', 'replica', 'logger'] },
   routed: { storage: 'local', roles: ['primary', 'replica', 'logger'], router: true, names: true },
   'local-replicas': { storage: 'local', roles: ['primary', 'replica', 'replica'], names: true },
+  // The third host has only an agent, so that a majority of the agents can decide on a failover.
+  two: { storage: 'local', roles: ['primary', 'replica'] },
   five: { storage: 'local', roles: ['primary', 'replica', 'replica', 'logger', 'logger'] },
   wal: { storage: 'local', roles: ['primary', 'replica', 'replica'], wal: true },
   pgbouncer: { storage: 'local', roles: ['primary', 'replica', 'replica'], pgbouncer: true },
@@ -78,10 +80,17 @@ export function topologyOf(name: TopologyName): Topology {
     ...shape,
     name,
     replicaSightsStay: roles.length < 5,
-    hosts: [...roles.map((_, i) => `h${i + 1}`), ...(shape.storage === 'network' ? [STORAGE] : [])],
+    hosts: [
+      ...Array.from({ length: Math.max(3, roles.length) }, (_, i) => `h${i + 1}`),
+      ...(shape.storage === 'network' ? [STORAGE] : []),
+    ],
     members: Object.fromEntries(roles.map((role, i) => [`n${i + 1}`, { host: `h${i + 1}`, role }])),
   };
 }
+
+/** Whether each acknowledged commit is on the disks of several members. */
+export const commitsByQuorum = ({ storage, roles }: Topology): boolean =>
+  storage === 'local' && roles.length > 2;
 
 export interface ManifestInput {
   topology: Topology;
@@ -106,8 +115,8 @@ export function manifestOf({ topology, version, addresses, volume }: ManifestInp
     ...(volume === null ? [] : [`volumes: { main: ${JSON.stringify(volume)} }`]),
     'groups:\n  main:',
     ...(topology.storage !== 'local'
-      ? ['    storage: shared\n    volume: main\n    commit: async']
-      : ['    storage: local\n    commit: quorum']),
+      ? ['    storage: shared\n    volume: main']
+      : ['    storage: local']),
     '    stall_timeout: 4s',
     ...(topology.wal ? [`    wal: ${WAL_AT}`] : []),
     ...(topology.router ? ['    router: true'] : []),

@@ -20,7 +20,7 @@ export function addTemporaryMember(context: FaultContext, { pick }: Fault): Undo
   const added = command(context, 'add', role, '--name', TEMPORARY_MEMBER, '--host', host);
   return async () => {
     await added;
-    await command(context, 'remove', TEMPORARY_MEMBER);
+    await command(context, 'remove', TEMPORARY_MEMBER, '--yes');
   };
 }
 
@@ -29,5 +29,5 @@ export async function removeTemporaryMember(context: FaultContext): Promise<void
   const group = context.status().groups[0];
   if (!group?.members.some((member) => member.name === TEMPORARY_MEMBER)) return;
   if (group.primary === TEMPORARY_MEMBER) await command(context, 'switchover');
-  await command(context, 'remove', TEMPORARY_MEMBER);
+  await command(context, 'remove', TEMPORARY_MEMBER, '--yes');
 }

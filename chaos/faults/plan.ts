@@ -1,6 +1,6 @@
 /** Chooses the faults of a round at random, depending only on its seed. */
 import type { Prng } from '../../sim/kernel/prng.ts';
-import type { Topology } from '../topologies.ts';
+import { commitsByQuorum, type Topology } from '../topologies.ts';
 
 export type Aim = 'primary' | 'replica' | 'logger' | 'bystander' | 'leader' | 'storage' | 'any';
 
@@ -122,6 +122,9 @@ const PRIMARY_MOSTLY: Kind['aims'] = [
   [1, 'replica'],
 ];
 const machines = (topology: Topology): boolean => topology.storage !== 'shared';
+/** Whether the commits of a disk that is lost are also elsewhere. */
+const hasSpareDisk = (topology: Topology): boolean =>
+  topology.storage === 'local' ? commitsByQuorum(topology) : machines(topology);
 const network = (topology: Topology): boolean => topology.storage === 'network';
 const ceph = (topology: Topology): boolean => topology.storage === 'ceph';
 const hasImages = (topology: Topology): boolean => network(topology) || ceph(topology);
@@ -185,10 +188,10 @@ const KINDS: Record<FaultKind, Kind> = {
   'power-cut': { weight: 7, aims: HOSTS, lasts: [500, 15_000], needs: machines },
   'power-cut-two': { weight: 4, aims: HOSTS, lasts: [500, 10_000], needs: machines },
   'power-cut-all': { weight: 4, aims: [[1, 'any']], lasts: [200, 3_000], needs: machines },
-  'revert-disk': { weight: 7, aims: HOSTS, needs: machines, losesDisk: true },
+  'revert-disk': { weight: 7, aims: HOSTS, needs: hasSpareDisk, losesDisk: true },
   // The disk is reverted while all machines are off, so that there is no failover before it returns.
-  'revert-all-off': { weight: 6, aims: PRIMARY_MOSTLY, needs: machines, losesDisk: true },
-  wipe: { weight: 6, aims: HOSTS, needs: machines, losesDisk: true },
+  'revert-all-off': { weight: 6, aims: PRIMARY_MOSTLY, needs: hasSpareDisk, losesDisk: true },
+  wipe: { weight: 6, aims: HOSTS, needs: hasSpareDisk, losesDisk: true },
   'revert-wal': ONE_OF_TWO,
   'revert-data': ONE_OF_TWO,
   'wipe-wal': ONE_OF_TWO,
@@ -248,7 +251,7 @@ const KINDS: Record<FaultKind, Kind> = {
   'second-failure': {
     weight: 0,
     aims: [[1, 'primary']],
-    needs: ({ storage }) => storage === 'local',
+    needs: commitsByQuorum,
   },
   switchover: { weight: 3, aims: [[1, 'any']] },
   'add-and-remove': { weight: 2, aims: [[1, 'any']], lasts: [1_000, 15_000] },
