@@ -3,9 +3,12 @@ import { rm } from 'node:fs/promises';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { serverChildren } from '../src/engine/children.ts';
 import { sendSignal } from '../src/system/proc.ts';
+import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { runProgram } from './support/program.ts';
 import { runAt } from './support/transfers.ts';
+
+const ROWS = "select string_agg(v, ' ') from t";
 
 let cluster: TestCluster;
 
@@ -26,7 +29,7 @@ async function unreplicated(group: string, member: string, work: () => Promise<u
 }
 
 describe('a group with two voters', () => {
-  const sql = async (...statements: string[]) => runAt(await cluster.uri(), ...statements);
+  const sql = (text: string) => askMember(cluster, text);
   const walLost = async (member: string) =>
     (await cluster.member(member)).problems.find(({ code }) => code === 'wal-lost');
 
@@ -54,7 +57,7 @@ groups:
   test('loses no commit in a crash, and keeps nothing aside', async () => {
     (await unreplicated('main', 'n1', () => sql("insert into t values ('crash')")))();
     await expect.poll(() => cluster.group()).toMatchObject({ primary: 'n2', state: 'healthy' });
-    expect(await sql('table t')).toEqual([['crash']]);
+    expect(await sql(ROWS)).toBe('crash');
   });
 
   test('stays down after a lost machine, and keeps what a forced promotion leaves', async () => {
@@ -69,7 +72,7 @@ groups:
       .poll(async () => (await cluster.events()).map(({ kind }) => kind))
       .toContain('failover-withheld');
     await cluster.must('promote', 'n1', '--force');
-    expect(await sql('table t')).toEqual([['crash']]);
+    expect(await sql(ROWS)).toBe('crash');
 
     await cluster.must('up');
     await expect.poll(() => walLost('n2')).toBeDefined();
@@ -83,18 +86,16 @@ groups:
   test('gets new data with `reinit --accept-loss`', async () => {
     await cluster.must('reinit', 'n2', '--accept-loss');
     await cluster.waitHealthy({ members: 2 });
-    expect(await runAt(await cluster.uri('--member', 'n2'), 'table t')).toEqual([['crash']]);
+    expect(await askMember(cluster, ROWS, 'n2')).toBe('crash');
   });
 
   test('commits by quorum with a third voter, and until that is removed', async () => {
     const port = String(cluster.firstPort + 22);
     await cluster.must('add', 'logger', '--host', 'h3', '--port', port);
     expect(await cluster.group()).toMatchObject({ commit: 'quorum', reasons: [] });
-    expect(await sql('show synchronous_standby_names')).toEqual([
-      [expect.stringMatching(/^ANY 1 \("n2@\d+", "n3@\d+"\)$/)],
-    ]);
+    expect(await sql('show synchronous_standby_names')).toMatch(/^ANY 1 \("n2@\d+", "n3@\d+"\)$/);
     await cluster.must('remove', 'n3', '--yes');
-    expect(await sql('show synchronous_standby_names')).toEqual([['']]);
+    expect(await sql('show synchronous_standby_names')).toBe('');
   });
 });
 

@@ -209,7 +209,7 @@ describe('a standby whose site is lost', () => {
     expect(await askCluster(cluster, 'dr', 'select count(*) from t')).toBe('3');
   });
 
-  test("can take the old cluster's data as its own standby, after their diverged writes are rewound", async () => {
+  test("can take the old cluster's data as its own standby, and keeps the commits that only they have", async () => {
     await askCluster(cluster, 'old', 'insert into t values (100)');
     const running = await cluster.cli('standby', 'follow', 'old', '--cluster', 'dr', '--json');
     expect(running).toMatchObject({
@@ -227,10 +227,10 @@ describe('a standby whose site is lost', () => {
     await askCluster(cluster, 'dr', 'insert into t values (4)');
     const status = await cluster.must<StatusDocument>('status', '--cluster', 'dr');
     expect(status.groups[0]).toMatchObject({
-      state: 'healthy',
+      state: 'degraded',
       members: [
         { name: 's1', role: 'primary' },
-        { name: standby, role: 'standby', state: 'streaming' },
+        { name: standby, role: 'standby', state: 'streaming', problems: [{ code: 'wal-lost' }] },
       ],
     });
     const { uri } = await cluster.must<{ uri: string }>(
@@ -262,7 +262,7 @@ describe('a standby whose site is lost', () => {
       'dr',
     );
     expect(events.filter((event) => event.member === standby).map((event) => event.kind)).toContain(
-      'rewound',
+      'wal-lost',
     );
   });
 });

@@ -563,8 +563,9 @@ function choose(
       byRestart(promotion, a, b) ||
       a.member.name.localeCompare(b.member.name),
   );
-  const isRequested =
-    promotion.planned || (promotion.operation !== null && promotion.attempts === 0);
+  // A crashed primary that was started to send its WAL has replayed furthest, but may crash again.
+  const isMeant = promotion.operation !== null || promotion.source === promotion.primary;
+  const isRequested = promotion.planned || (isMeant && promotion.attempts === 0);
   const wished =
     able.find(({ member }) => isRequested && member.name === promotion.candidate) ?? able[0];
   const [fullest] = replicas;

@@ -47,7 +47,7 @@ describe.each([DEFAULT, WRITTEN, DATANODE])('after a crash with %o', (spec) => {
     const scene = crashed();
     expect(scene.wait(30_000).promotion?.phase).toBe('promise');
     expect(scene.report('n1', promise('0/900')).decide().promotion?.source).toBe('n1');
-    scene.report('n1', { pid: 101, ready: true, inRecovery: true });
+    scene.report('n1', { pid: 101, ready: true, inRecovery: true, lsn: '0/900' });
     expect(scene.decide().promotion).toMatchObject({
       candidate: 'n2',
       catchUp: { upstream: { member: 'n1' }, lsn: '0/900' },
