@@ -86,7 +86,7 @@ export interface PendingRequest {
 }
 
 /** Reads the answer to `objecter_requests`. The oldest comes first. Pure. */
-export function requestsIn(answer: string): PendingRequest[] {
+function requestsIn(answer: string): PendingRequest[] {
   const { ops } = JSON.parse(answer) as {
     ops: { tid: number; object_id: string; osd_ops: string[] }[];
   };
