@@ -18,7 +18,7 @@ import {
 import { loadManifest } from '../../manifest/load.ts';
 import { needsRestart } from '../../manifest/restart.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { unhealthy } from './health.ts';
+import { failedMembers } from './health.ts';
 import { chooseGroup, chooseMember, nextHost, nextName, planScale, primaryOf } from './names.ts';
 import { NEWEST_BY_DEFAULT } from '../../model/versions.ts';
 import { refuseHostWithMembers, refuseStorageHost } from './hosts.ts';
@@ -117,7 +117,10 @@ export function editCluster(edit: ClusterEdit, current: Current): Edited & { tex
       hint: 'see `pgorbit status`',
     });
   const { primary } = now;
-  const plan = planScale(spec, group, edit.replicas, { primary, unhealthy: unhealthy(now) });
+  const plan = planScale(spec, group, edit.replicas, {
+    primary,
+    failed: failedMembers(status, now),
+  });
   const grown = plan.add.reduce(
     (edited, one) => addMember(edited, group.name, memberSpec({ ...one, role: 'replica' })),
     text,

@@ -1,7 +1,8 @@
 import { expect, it, describe } from 'vitest';
-import { missing, pendingRestarts, unarchivedTimelines } from './health.ts';
+import { failedMembers, missing, pendingRestarts, unarchivedTimelines } from './health.ts';
 import { groupStatus, memberStatus, statusDocument, twoMembers } from './testing/specs.ts';
 import type { GroupStatus, MemberStatus } from '../../model/api.ts';
+import { running } from '../../model/operation.ts';
 
 const base = twoMembers();
 const missingWith = (members: MemberStatus[], patch: Partial<GroupStatus> = {}): string[] =>
@@ -60,4 +61,16 @@ describe('the list of what a cluster lacks to be healthy', () => {
       ),
     ).toEqual([{ member: 'n2', settings: ['shared_buffers'] }]);
   });
+});
+
+it('a member that is being recloned has failed only if it reports an error', () => {
+  const error = { code: 'postgres-failed', message: 'it has crashed' } as const;
+  const failed = (patch: Partial<MemberStatus>): string[] => {
+    const members = [memberStatus('n2', patch), memberStatus('n3', { state: 'stopped' })];
+    const group = groupStatus('main', members);
+    const reclone = running({ id: 'r', kind: 'reclone', group: 'main', subject: 'n2' });
+    return failedMembers({ ...statusDocument([group]), operations: [reclone] }, group);
+  };
+  expect(failed({ state: 'attaching' })).toEqual(['n3']);
+  expect(failed({ state: 'failed', error })).toEqual(['n2', 'n3']);
 });

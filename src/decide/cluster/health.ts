@@ -146,6 +146,17 @@ export function unhealthy(group: GroupStatus): string[] {
   return group.members.filter((member) => !isUp(member)).map((member) => member.name);
 }
 
+/** The unhealthy members, except one that is only being recloned. */
+export function failedMembers({ operations = [] }: StatusDocument, group: GroupStatus): string[] {
+  const isRecloned = ({ name, state, error }: MemberStatus): boolean =>
+    state !== 'unknown' &&
+    error === null &&
+    operations.some(
+      (one) => one.kind === 'reclone' && one.group === group.name && one.subject === name,
+    );
+  return group.members.filter((one) => !isUp(one) && !isRecloned(one)).map(({ name }) => name);
+}
+
 /** The errors that members report at present. */
 export function complaints(status: StatusDocument): string[] {
   return status.groups.flatMap((group) =>

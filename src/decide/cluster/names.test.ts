@@ -28,7 +28,7 @@ describe('a new member', () => {
 });
 
 describe('planScale', () => {
-  const now = { primary: 'n1', unhealthy: [] };
+  const now = { primary: 'n1', failed: [] };
 
   it('spreads new replicas over the hosts', () => {
     expect(planScale(spec, main, 5, now)).toEqual({
@@ -49,11 +49,11 @@ describe('planScale', () => {
     expect(planScale(spec, main, 1, now).remove).toEqual(['n4']);
     expect(planScale(spec, main, 0, now).remove).toEqual(['n4', 'n2']);
     // After a failover to n4, the manifest's primary n1 is an ordinary replica.
-    expect(planScale(spec, main, 0, { primary: 'n4', unhealthy: [] }).remove).toEqual(['n2', 'n1']);
+    expect(planScale(spec, main, 0, { primary: 'n4', failed: [] }).remove).toEqual(['n2', 'n1']);
   });
 
-  it('removes unhealthy replicas first, then those on the host with the most members', () => {
-    expect(planScale(spec, main, 1, { primary: 'n1', unhealthy: ['n2'] }).remove).toEqual(['n2']);
+  it('removes failed replicas first, then those on the host with the most members', () => {
+    expect(planScale(spec, main, 1, { primary: 'n1', failed: ['n2'] }).remove).toEqual(['n2']);
     const full = groupSpec('main', {
       n1: ['h1', 'primary'],
       n2: ['h2', 'replica'],
@@ -61,6 +61,33 @@ describe('planScale', () => {
       n4: ['h3', 'replica'],
     });
     expect(planScale(clusterSpec(['h1', 'h2', 'h3'], [full]), full, 2, now).remove).toEqual(['n3']);
+  });
+
+  /** @param places of n1, n2, …, each as HOST:MACHINE:ZONE */
+  function removed(wanted: number, primary: string, ...places: string[]): string[] {
+    const parts = places.map((place) => place.split(':') as [string, string, string?]);
+    const group = groupSpec(
+      'main',
+      Object.fromEntries(parts.map(([host], at) => [`n${at + 1}`, [host, 'replica']])),
+    );
+    const hosts = Object.fromEntries(
+      parts.map(([name, address, zone]) => [
+        name,
+        { name, address, port: null, ...(zone && { zone }) },
+      ]),
+    );
+    return planScale({ ...spec, hosts }, group, wanted, { primary, failed: [] }).remove;
+  }
+
+  it('counts the primary for its machine', () => {
+    expect(removed(1, 'n4', 'h1:m1', 'h2:m2', 'h3:m3', 'h1:m1')).toEqual(['n1', 'n3']);
+    expect(removed(1, 'n1', 'h1:m1', 'h2:m1', 'h3:m2')).toEqual(['n2']);
+  });
+
+  it('keeps as many zones as it can, and then as many machines', () => {
+    expect(removed(1, 'n1', 'h1:m1:a', 'h2:m2:a', 'h3:m3:b')).toEqual(['n2']);
+    const places = ['h1:m1:a', 'h1:m1:a', 'h2:m2:b', 'h3:m3:b', 'h4:m4:b', 'h5:m5:c'];
+    expect(removed(2, 'n1', ...places)).toEqual(['n2', 'n5', 'n4']);
   });
 });
 

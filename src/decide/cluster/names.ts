@@ -1,6 +1,6 @@
 /** Which cluster, group, member or host a request means, and which names new ones get. Pure. */
 import { PgorbitError } from '../../system/errors.ts';
-import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
+import type { ClusterSpec, GroupSpec, MemberSpec, Role } from '../../model/spec.ts';
 import type { GroupStatus } from '../../model/api.ts';
 import { volumesOf } from '../../contract/volumes.ts';
 
@@ -66,15 +66,15 @@ export interface NewReplica {
 export type ScalePlan = { add: NewReplica[]; remove: [] } | { add: []; remove: string[] };
 
 /**
- * Plans a group with `wanted` replicas. New ones are spread over the hosts. Unhealthy replicas are
- * removed first, then those on the host with the most replicas, then the last ones in the manifest.
+ * Plans a group with `wanted` replicas. New ones are spread over the hosts. Failed replicas are
+ * removed first, then those that crowd a machine or zone, then the last ones in the manifest.
  * @param now the current primary, which is never removed and may differ from the manifest's
  */
 export function planScale(
   spec: ClusterSpec,
   group: GroupSpec,
   wanted: number,
-  now: { primary: string | null; unhealthy: readonly string[] },
+  now: { primary: string | null; failed: readonly string[] },
 ): ScalePlan {
   const replicas = dataMembers(group).filter((name) => name !== (now.primary ?? primaryOf(group)));
   if (wanted >= replicas.length) {
@@ -95,20 +95,39 @@ export function planScale(
     return { add, remove: [] };
   }
   const remove: string[] = [];
-  const left = new Set(replicas);
-  const onHost = (host: string | undefined): number =>
-    [...left].filter((name) => group.members[name]?.host === host).length;
-  while (left.size > wanted) {
-    const ranked = [...left].sort((a, b) => {
-      const sick = Number(now.unhealthy.includes(b)) - Number(now.unhealthy.includes(a));
-      const full = onHost(group.members[b]?.host) - onHost(group.members[a]?.host);
-      return sick || full || replicas.indexOf(b) - replicas.indexOf(a);
-    });
-    const gone = ranked[0] as string;
-    left.delete(gone);
-    remove.push(gone);
+  while (replicas.length - remove.length > wanted) {
+    const left = Object.values(group.members).filter(({ name }) => !remove.includes(name));
+    const ranked = left
+      .filter(({ name }) => replicas.includes(name))
+      .map((member, order) => ({
+        name: member.name,
+        rank: [Number(now.failed.includes(member.name)), ...crowding(spec, left, member), order],
+      }))
+      .sort((a, b) => b.rank.map((one, at) => one - a.rank[at]!).find(Boolean) ?? 0);
+    remove.push(ranked[0]!.name);
   }
   return { add: [], remove };
+}
+
+/**
+ * How little the group would miss the place of a replica, the weightiest figure first. Hosts with the
+ * same address are one machine, and a machine without a zone is a zone of its own.
+ */
+function crowding({ hosts }: ClusterSpec, members: MemberSpec[], replica: MemberSpec): number[] {
+  const machine = (host: string): string => hosts[host]!.address;
+  const zone = (host: string): string => hosts[host]!.zone ?? machine(host);
+  const beside = (place: (host: string) => string, ...roles: Role[]): number =>
+    members.filter(
+      (one) =>
+        one !== replica && roles.includes(one.role) && place(one.host) === place(replica.host),
+    ).length;
+  return [
+    Math.sign(beside(zone, 'primary', 'replica')),
+    Math.sign(beside(machine, 'primary', 'replica')),
+    ...[zone, machine, (host: string) => host].map((place) =>
+      beside(place, 'primary', 'replica', 'logger'),
+    ),
+  ];
 }
 
 /** The members that hold data: a primary and replicas, in the manifest's order. */
