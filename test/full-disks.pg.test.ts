@@ -92,7 +92,7 @@ describe.skipIf(obstacle !== null)(`full disks${obstacle ? ` (skipped: ${obstacl
 
   async function change(from: string, to: string): Promise<void> {
     await writeFile(manifest, (await readFile(manifest, 'utf8')).replace(from, to));
-    await run('n1', 'pgorbit', 'up', manifest);
+    await run('n1', 'pgorbit', 'up', manifest, '--yes');
   }
 
   beforeAll(async () => {

@@ -182,7 +182,7 @@ describe('hosts of several machines', () => {
     const refused = await here.cli('host', 'remove', 'h2');
     expect(refused.code).toBe(3);
     expect(refused.stderr).toContain('n3 lives on host h2');
-    await here.must('remove', 'n3');
+    await here.must('remove', 'n3', '--yes');
     const identity = await readIdentity(agentDir(there.home, 'test', 'h2'));
     const uri = await here.uri();
     const asH2 = async (name: 'GET /v1/ping' | 'GET /v1/secrets'): Promise<unknown> => {

@@ -30,6 +30,22 @@ export async function confirm(
   if (consequences.length > 0 && context.interactive) await requireConsent(context, { yes });
 }
 
+/**
+ * Like confirm(), for a change of the manifest. If that has losses, a script has to confirm, too.
+ * @returns whether the user has said yes
+ */
+export async function confirmChange(
+  context: Context,
+  { yes = false }: { yes?: boolean },
+  losses: readonly string[],
+  consequences: readonly string[] = [],
+): Promise<boolean> {
+  const hasLosses = losses.length > 0;
+  await confirm(context, consequences, { yes: yes || hasLosses });
+  if (hasLosses) await requireConsent(context, { yes });
+  return yes || hasLosses;
+}
+
 /** Asks whether to go on, unless --yes was given, as a script has to. Throws `unsafe`. */
 export async function requireConsent(
   context: Context,

@@ -25,6 +25,10 @@ export const requireChanges = (status: StatusDocument): void =>
 export const knowsChanges = (status: StatusDocument): boolean =>
   lacking(answering(status), 'changes').length === 0;
 
+/** Whether every agent that a request may pass through accepts its field `yes`. */
+export const knowsConsent = (status: StatusDocument): boolean =>
+  lacking(answering(status), 'consent-to-losses').every(({ release }) => release === null);
+
 export interface Wanted extends Edited {
   manifest: string;
   spec: ClusterSpec;

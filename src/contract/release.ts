@@ -57,6 +57,8 @@ const FEATURES = {
   ceph: '0.6.0',
   /** Quorum commit by default, and no loss of commits without a person's word. */
   'safe-defaults': '0.7.0',
+  /** A change that gives something up needs `yes`, and a switchover needs `acceptLoss`. */
+  'consent-to-losses': '0.7.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

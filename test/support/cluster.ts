@@ -195,7 +195,7 @@ export class TestCluster {
 
   /**
    * Writes the manifest and runs `up` with it. Without a manifest, this creates the demo cluster.
-   * Throws the output of the CLI and the logs on failure.
+   * What the manifest gives up is confirmed. Throws the output of the CLI and the logs on failure.
    */
   async up(manifest?: string): Promise<StatusDocument> {
     const file = join(this.folder, 'work', 'manifest.yaml');
@@ -207,6 +207,8 @@ export class TestCluster {
         await this.must<{ status: StatusDocument }>(
           'up',
           ...(manifest === undefined ? [] : [file]),
+          // Earlier releases lack this option.
+          ...(this.bin === BIN ? ['--yes'] : []),
           '--timeout',
           `${HEALTHY_S}s`,
         )

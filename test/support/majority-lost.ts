@@ -70,7 +70,7 @@ export async function returned(
       stderr: expect.stringContaining(`${member} left this cluster`),
     });
   await expect.poll(async () => (await cluster.group()).primary, WAIT).toBe(primary);
-  await cluster.must('remove', member, '--cluster', 'old');
+  await cluster.must('remove', member, '--cluster', 'old', '--yes');
   await expect
     .poll(
       async () => (await cluster.must<StatusDocument>('status', '--cluster', 'old')).groups[0],

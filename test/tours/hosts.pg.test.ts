@@ -139,7 +139,7 @@ step('`host rm --force` removes a lost host with its replica', async () => {
 });
 
 step('`remove` removes the logger with its slot', async () => {
-  await h1.must('remove', 'n3');
+  await h1.must('remove', 'n3', '--yes');
   expect((await healthy(h1)).members).toMatchObject([{ name: 'n1' }]);
   await expect.poll(slots, WAIT).toBeNull();
 });

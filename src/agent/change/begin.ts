@@ -3,6 +3,7 @@ import { hash } from 'node:crypto';
 import { changeDocument } from '../../consensus/change.ts';
 import { CHANGE_KEY } from '../../consensus/store.ts';
 import { departureOf } from '../../decide/cluster/lost-hosts.ts';
+import { lossesOf, refuseLosses } from '../../decide/cluster/losses.ts';
 import { removesDatanodes } from '../../decide/cluster/shards.ts';
 import { startJob } from '../../jobs/start.ts';
 import type { ClusterDocument, ClusterEdit, StatusDocument } from '../../model/api.ts';
@@ -22,7 +23,13 @@ import { declaresAny, withFiles } from '../../model/declared.ts';
 import { storePasswords } from '../declared/passwords.ts';
 import { refuseObstacles } from '../declared/survey.ts';
 import { NO_CHANGE, requestsIn, withPending } from './document.ts';
-import { newChangeId, requireChanges, wantedBy, type Wanted } from '../../common/change.ts';
+import {
+  knowsConsent,
+  newChangeId,
+  requireChanges,
+  wantedBy,
+  type Wanted,
+} from '../../common/change.ts';
 import { conflict, digestOf, found, isSameManifest, setStopped } from './in-force.ts';
 import { checkChange } from './plan.ts';
 import { requestFor, resetFor, tasksFor } from './tasks.ts';
@@ -161,7 +168,11 @@ function begin(agent: Leader, request: ChangeRequest, manner: Manner): Promise<C
       said.warnings.push(
         `this cancels \`${draining.request.command}\`, which is still moving rows`,
       );
-    if (request.dryRun === true) return { ...wanted, ...said, id: null, revision };
+    const losses = joins ? [] : lossesOf(document?.spec ?? null, wanted.spec, request.edit);
+    if (request.dryRun === true)
+      return { ...wanted, ...said, ...(losses.length > 0 && { losses }), id: null, revision };
+    // While `yes` can't pass through all agents, only the command line asks for it.
+    if (request.yes !== true && knowsConsent(status)) refuseLosses(losses);
 
     const accepted = joins
       ? draining.request

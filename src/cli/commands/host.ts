@@ -1,7 +1,7 @@
 import type { Command, Define } from '../command.ts';
 import { addHost, inviteAdmin, inviteHost, listHosts } from '../../control/hosts/hosts.ts';
 import { removeHost, replaceHost } from '../../control/hosts/depart.ts';
-import { confirm } from '../confirm.ts';
+import { confirmChange } from '../confirm.ts';
 import { renderInvitation, votesOf } from '../print/hosts.ts';
 import { renderTable } from '../print/table.ts';
 import { parseSpan, asPort } from '../quantities.ts';
@@ -95,7 +95,9 @@ function remove(command: Command): void {
   command.run<Leaving & { force?: boolean }>(async (context, [name = ''], options) => {
     const { force = false, keepCredentials = false } = options;
     const wish = { name, ...(force && { force }), ...(keepCredentials && { keepCredentials }) };
-    const changes = await removeHost(context, wish, (texts) => confirm(context, texts, options));
+    const changes = await removeHost(context, wish, (losses, texts) =>
+      confirmChange(context, options, losses, texts),
+    );
     context.out.text(`Host ${name} is no longer part of the cluster.\n`);
     context.out.document({ removed: name, changes });
   });
@@ -121,7 +123,7 @@ function replace(command: Command): void {
           ...(port !== undefined && { port }),
         },
         ttlOf(options),
-        (texts) => confirm(context, texts, options),
+        (losses, texts) => confirmChange(context, options, losses, texts),
       );
       context.out.text(renderInvitation(invitation));
       context.out.document({ replaced: name, changes, ...invitation });

@@ -1,6 +1,7 @@
 import { PgorbitError } from '../../system/errors.ts';
 import { changeSettings } from '../../control/change/members.ts';
 import type { Define } from '../command.ts';
+import { confirmChange } from '../confirm.ts';
 import { withClusterToRead } from '../../control/observe/host-view.ts';
 import { shownSetting } from '../../model/conceal.ts';
 import type { GroupSpec } from '../../model/spec.ts';
@@ -24,30 +25,34 @@ export const define: Define = (command) => {
     .option(
       '--no-restart',
       'do not restart members if a setting requires it; `pgorbit restart` or the next change does it later',
-    );
+    )
+    .option('-y, --yes', 'confirm that the group no longer commits by quorum');
   command.example(
     'pgorbit set\npgorbit set shared_buffers=256MB work_mem=16MB\npgorbit set memory=auto logs=jsonlog --dry-run\npgorbit set main log_min_duration_statement=',
   );
-  command.run<{ restart?: boolean; dryRun?: boolean }>(async (context, operands, options) => {
-    const words = operands.flat() as string[];
-    if (words.length <= 1 && !words[0]?.includes('=')) return list(context, words[0]);
-    const { group, settings } = parseAssignments(words);
-    const [restart, dryRun] = [options.restart !== false, options.dryRun === true];
-    const { changes, status, preview } = await changeSettings(context, settings, {
-      group,
-      restart,
-      dryRun,
-    });
-    if (preview !== undefined) {
-      context.out.text(renderPreview(preview, restart));
-      if (changes.length === 0) context.out.text('The manifest would not have to change.\n');
-      return context.out.document({ dryRun, changes, ...preview });
-    }
-    context.out.text(
-      changes.length === 0 ? 'Done. The manifest did not have to change.\n' : 'Done.\n',
-    );
-    context.out.document({ settings, changes, status });
-  });
+  command.run<{ restart?: boolean; dryRun?: boolean; yes?: boolean }>(
+    async (context, operands, options) => {
+      const words = operands.flat() as string[];
+      if (words.length <= 1 && !words[0]?.includes('=')) return list(context, words[0]);
+      const { group, settings } = parseAssignments(words);
+      const [restart, dryRun] = [options.restart !== false, options.dryRun === true];
+      const { changes, status, preview } = await changeSettings(context, settings, {
+        group,
+        restart,
+        dryRun,
+        confirm: (losses) => confirmChange(context, options, losses),
+      });
+      if (preview !== undefined) {
+        context.out.text(renderPreview(preview, restart));
+        if (changes.length === 0) context.out.text('The manifest would not have to change.\n');
+        return context.out.document({ dryRun, changes, ...preview });
+      }
+      context.out.text(
+        changes.length === 0 ? 'Done. The manifest did not have to change.\n' : 'Done.\n',
+      );
+      context.out.document({ settings, changes, status });
+    },
+  );
 };
 
 /** Prints the settings of the manifest in force. */

@@ -32,6 +32,7 @@ import type { StatusDocument } from '../../model/api.ts';
 import { errnoOf, PgorbitError } from '../../system/errors.ts';
 import { manifestFile } from '../../system/home.ts';
 import type { Define } from '../command.ts';
+import { confirmChange } from '../confirm.ts';
 import { superuserOf } from '../connect.ts';
 import type { Context } from '../context.ts';
 import { MOST_BYTES } from '../../manifest/bounded.ts';
@@ -48,6 +49,7 @@ interface Options {
   willReindex?: boolean;
   takeOver?: boolean;
   force?: boolean;
+  yes?: boolean;
 }
 
 const DEFAULT_FILE = 'pgorbit.yaml';
@@ -59,6 +61,10 @@ export const define: Define = (command) => {
       `the manifest (default: ./${DEFAULT_FILE}, or else the manifest of the existing cluster, or else a demo)`,
     )
     .option('--dry-run', 'print what would change, and change nothing')
+    .option(
+      '-y, --yes',
+      'confirm a change that deletes a standby, ends backups, or lowers `commit`',
+    )
     .option('--no-restart', 'do not restart members if a changed setting requires it')
     .option('--will-reindex', 'accept a build of PostgreSQL that sorts text in another order')
     .option('--take-over', 'continue with the images on Ceph of a cluster whose machines are lost')
@@ -102,6 +108,7 @@ export const define: Define = (command) => {
       dryRun,
       restart: options.restart !== false,
       willReindex: options.willReindex,
+      confirm: (losses) => confirmChange(context, options, losses),
       takeOver: options.takeOver
         ? takeOverOf(context, manifest.spec, options.force === true)
         : undefined,

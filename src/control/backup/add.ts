@@ -48,9 +48,10 @@ export function addBackup(
       group.members.some((one) => one.host === host),
     );
     // A repository that can't be used is to be refused before the manifest names it.
-    const confirm = async (): Promise<void> => {
+    const confirm = async (): Promise<boolean> => {
       const env = { ...control.env, PGORBIT_BACKUP_KEY_FILE: undefined };
       if (!isArchived(group) && mayArchive) await repositoryOf({ ...control, env }, to, {}, true);
+      return false;
     };
     const edit = { backup: { ...wanted, to } };
     const outcome = await editManifest(control, { command: 'add backup', confirm }, edit);

@@ -1,5 +1,5 @@
 /** Hands a change to the agents, and keeps this machine's files in step with it. */
-import { newChangeId, knowsChanges } from '../../common/change.ts';
+import { newChangeId, knowsChanges, knowsConsent } from '../../common/change.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { Change, Edited } from '../../model/change.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
@@ -40,8 +40,12 @@ export interface ChangeOptions {
    * afterwards, so the command does not wait for the change to end.
    */
   invited?: readonly string[];
-  /** Called when the plan has been shown, before anything is changed. Throws to prevent that. */
-  confirm?: () => Promise<void>;
+  /**
+   * Called when the plan has been shown, before anything is changed. Throws to prevent that.
+   * @param losses what the change gives up, of which the user has been warned
+   * @returns whether the user has said yes, without which losses are refused
+   */
+  confirm?: (losses: readonly string[]) => Promise<boolean>;
   /** Do not replace the authority, even if a removed host knew its key. */
   keepAuthority?: boolean;
   /** Report the planned changes without making them. */
@@ -72,7 +76,7 @@ export async function handOver(
   control: Control,
   cluster: Cluster,
   manifest: Manifest,
-  request: ChangeRequest,
+  { yes, ...request }: ChangeRequest,
   { seed }: Beginnings,
 ): Promise<ChangePlan> {
   const { signal } = control;
@@ -98,7 +102,13 @@ export async function handOver(
   const whole = isWhole && { manifest: manifest.text, spec: withOwnPorts(manifest.spec, cluster) };
   return cluster.call(
     'POST /v1/change',
-    { ...request, ...whole, id: newChangeId(), founding },
+    {
+      ...request,
+      ...whole,
+      ...(yes && knowsConsent(status) && { yes }),
+      id: newChangeId(),
+      founding,
+    },
     { timeoutMs: ASK_MS },
   );
 }

@@ -9,6 +9,7 @@
  */
 import { knowsChanges, requireChanges } from '../../common/change.ts';
 import { asNewCluster, scheduleWarnings, zoneWarnings } from '../../decide/cluster/compare.ts';
+import { lossesOf, refuseLosses } from '../../decide/cluster/losses.ts';
 import { datanodeNotes, removesDatanodes } from '../../decide/cluster/shards.ts';
 import type { ClusterEdit, StatusDocument } from '../../model/api.ts';
 import type { ChangeProgress } from '../../model/change.ts';
@@ -112,7 +113,7 @@ export async function applyManifest(
       control.progress.warn(
         `the cluster was changed after ${manifest.shown} had been applied; this undoes those changes, unless you have also made them in the file`,
       );
-    return { plan, request };
+    return confirmed(control, { plan, request }, options);
   };
   control.progress.step('check');
   if (options.seed?.clusterId === undefined) await refuseForeign(control.home, cluster);
@@ -122,6 +123,20 @@ export async function applyManifest(
     ...(await dryRun(control, plan)),
     declared: await previewDeclared(control, plan, request.passwords),
   };
+}
+
+/** Warns of what the change gives up, and adds the user's yes to the request. Throws `unsafe`. */
+async function confirmed(
+  { progress }: Control,
+  { plan, request }: Checked,
+  options: ChangeOptions,
+): Promise<Checked> {
+  const losses = lossesOf(plan.before, plan.manifest.spec, request.edit);
+  for (const loss of losses) progress.warn(loss);
+  if (options.dryRun === true) return { plan, request };
+  const yes = (await options.confirm?.(losses)) ?? false;
+  if (!yes) refuseLosses(losses);
+  return { plan, request: { ...request, yes } };
 }
 
 const dryRun = async (control: Control, plan: Plan): Promise<Outcome> => ({
@@ -160,8 +175,7 @@ export async function editManifest(
   const check = async (): Promise<Checked> => {
     const { plan, request, asked } = await planEdit(control, name, options, edit);
     await show(control, plan, asked, options);
-    await options.confirm?.();
-    return { plan, request };
+    return confirmed(control, { plan, request }, options);
   };
   control.progress.step('check');
   await refuseForeign(control.home, name);

@@ -60,13 +60,18 @@ export const removeMembers = (
 export const scale = (
   control: Control,
   wanted: { replicas: number; group: string | undefined },
-): Promise<Outcome> => editManifest(control, { command: 'scale' }, { kind: 'scale', ...wanted });
+  options: Pick<ChangeOptions, 'confirm'>,
+): Promise<Outcome> =>
+  editManifest(control, { ...options, command: 'scale' }, { kind: 'scale', ...wanted });
 
 /** Changes settings of a group. */
 export function changeSettings(
   control: Control,
   settings: Record<string, string | null>,
-  { group, ...options }: { group: string | undefined; restart: boolean; dryRun?: boolean },
+  {
+    group,
+    ...options
+  }: { group: string | undefined } & Pick<ChangeOptions, 'restart' | 'dryRun' | 'confirm'>,
 ): Promise<Outcome> {
   if (settings['consistency'] === 'eventual')
     control.progress.warn(

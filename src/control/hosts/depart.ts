@@ -3,9 +3,10 @@
  * themselves; the command waits for that alone, because the cluster may have other faults, and then
  * replaces the authority. Running it again completes an interrupted command.
  */
-import { newChangeId, requireChanges } from '../../common/change.ts';
+import { knowsConsent, newChangeId, requireChanges } from '../../common/change.ts';
 import { reasonOf } from '../../model/compat.ts';
 import { membersOn } from '../../decide/cluster/hosts.ts';
+import { lossesOf } from '../../decide/cluster/losses.ts';
 import { answers, noMajorityOfAgents, pendingAfterLoss } from '../../decide/cluster/lost-hosts.ts';
 import type { ClusterEdit, StatusDocument } from '../../model/api.ts';
 import type { Change } from '../../model/change.ts';
@@ -26,8 +27,11 @@ import { forgetKeyHolders } from './rotate.ts';
 type HostEdit = Extract<ClusterEdit, { kind: 'remove-host' | 'replace-host' }>;
 type Wish<Kind> = Omit<Extract<HostEdit, { kind: Kind }>, 'kind'>;
 
-/** Tells the user what will happen, before anything changes. Throws to prevent it. */
-export type Confirm = (consequences: readonly string[]) => Promise<void>;
+/** Like `ChangeOptions.confirm`, and also tells the user of the other consequences. */
+export type Confirm = (
+  losses: readonly string[],
+  consequences: readonly string[],
+) => Promise<boolean>;
 
 const FAILOVER_MS = 30_000;
 const TIMEOUT_MS = 120_000;
@@ -48,7 +52,7 @@ export async function removeHost(
   const options = {
     command: `host remove ${wish.name}`,
     keepAuthority: wish.keepCredentials === true,
-    confirm: () => confirm(consequencesOf(edit, present)),
+    confirm: (losses: readonly string[]) => confirm(losses, consequencesOf(edit, present)),
   };
   return (await editManifest(control, options, edit, name)).changes;
 }
@@ -126,15 +130,18 @@ async function declareLost(
   if (!(edit.kind === 'remove-host' && isGone && hosts?.departed?.includes(host) === true)) {
     const asked = { ...request, baseDir, revision };
     const options = { signal, timeoutMs: ASK_MS };
-    ({ changes } = await cluster.call('POST /v1/change', { ...asked, dryRun: true }, options));
+    const plan = await cluster.call('POST /v1/change', { ...asked, dryRun: true }, options);
+    changes = plan.changes;
     progress.done();
     if (changes.length > 0) progress.report({ kind: 'changes', changes });
-    await confirm(consequencesOf(edit, present));
+    const losses = lossesOf(document.spec, plan.spec, edit);
+    for (const loss of losses) progress.warn(loss);
+    const yes = await confirm(losses, consequencesOf(edit, present));
     progress.step('apply');
     progress.background = 'Nothing is undone; run the same command again to continue.';
     ({ manifest: text, spec } = await cluster.call(
       'POST /v1/change',
-      { ...asked, id: newChangeId() },
+      { ...asked, ...(yes && knowsConsent(status) && { yes }), id: newChangeId() },
       options,
     ));
   }

@@ -56,6 +56,10 @@ const changeRequest = z.strictObject({
     .exactOptional()
     .describe('refuse unless the manifest in force still has this revision'),
   dryRun: z.boolean().exactOptional().describe('plan and check, but change nothing'),
+  yes: z
+    .boolean()
+    .exactOptional()
+    .describe('confirms a change that deletes a standby, ends backups, or lowers `commit`'),
   restart: z.boolean().exactOptional().describe('restart the members that need it; default: true'),
   willReindex: z
     .boolean()
@@ -87,6 +91,7 @@ const changePlan = z.object({
   /** What the hosts have found, such as the PostgreSQL installation. */
   notes: z.array(z.string()),
   warnings: z.array(z.string()),
+  losses: z.array(z.string()).exactOptional().describe('of a dry run: what needs `yes`'),
   revision: z.int().describe('of the manifest in force, which is the former one while rows move'),
   manifest: z.string(),
   spec,

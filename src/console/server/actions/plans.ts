@@ -8,6 +8,7 @@ import { chooseSource } from '../../../jobs/backup/take.ts';
 import { planEdit } from '../../../control/change/change.ts';
 import type { Cluster } from '../../../common/client/cluster.ts';
 import type { Control } from '../../../common/control.ts';
+import { lossesOf } from '../../../decide/cluster/losses.ts';
 import { chooseClientGroup, chooseMember, groupAmong } from '../../../decide/cluster/names.ts';
 import { volumeOf } from '../../../decide/group/on-volume.ts';
 import type { Rehearsed } from '../../../decide/group/rehearsal.ts';
@@ -254,6 +255,7 @@ const PLANS: { [K in ActionKind]: Planner<RequestOf<K>> } = {
     const { sessions } = await dryRun(scene, group);
     const edit = { kind: 'remove' as const, members: [memberOf(request)] };
     const { plan, asked } = await planEdit(control, cluster.name, { command: 'remove' }, edit);
+    const losses = lossesOf(plan.before, asked.spec, edit);
     return {
       request,
       effect: effectOn(group, {
@@ -261,8 +263,9 @@ const PLANS: { [K in ActionKind]: Planner<RequestOf<K>> } = {
         stops: stopsOf([member], sessions),
         ...sized(measured(status, plan.before!.groups[group.name]!, member)?.exclusive),
         ...votesOf(group, member.voter ? -1 : 0),
-        warnings: asked.warnings,
+        warnings: [...losses, ...asked.warnings],
       }),
+      mark: losses,
     };
   },
 

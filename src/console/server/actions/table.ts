@@ -67,7 +67,9 @@ const ACTIONS: { [K in ActionKind]: Action<RequestOf<K>> } = {
   },
   remove: {
     words: (request) => ['remove', memberOf(request)],
-    run: (control, request) => removeMembers(control, [memberOf(request)]),
+    // The user has confirmed a preview with the same losses.
+    run: (control, request) =>
+      removeMembers(control, [memberOf(request)], { confirm: async () => true }),
   },
   reinit: {
     words: (request) => ['reinit', memberOf(request)],

@@ -1,0 +1,47 @@
+import { expect, test } from 'vitest';
+import { loadManifest } from '../../manifest/load.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
+import { lossesOf } from './losses.ts';
+
+function specOf(keys: string, members = 'n1: primary, n2: replica, n3: replica'): ClusterSpec {
+  const text = `{ cluster: shop, hosts: { h1: 127.0.0.1 }, groups: { main: { storage: local, members: { ${members} }, ${keys} } } }`;
+  const loaded = loadManifest(text, { file: 'the manifest', baseDir: '/' });
+  if (!loaded.ok) throw new Error(JSON.stringify(loaded.errors));
+  return loaded.spec;
+}
+
+const A = '{ to: /a, full: daily 02:30 }';
+const B = '{ to: /b, full: daily 02:30 }';
+
+test.for([
+  ['commit: quorum', 'commit: async', 'commits of group main will no longer wait for a quorum'],
+  [`backup: ${A}`, '', 'ends the backups and the archiving of group main to /a'],
+  [`backup: ${A}`, `backup: ${B}`, 'ends the backups and the archiving of group main to /a'],
+  [
+    `backup: [${A}, ${B}]`,
+    `backup: ${A}`,
+    'ends the backups and the archiving of group main to /b',
+  ],
+  [`backup: ${A}`, 'archive: { to: /a }', 'ends the scheduled backups of group main to /a'],
+  ['archive: { to: /a }', '', 'ends the archiving of group main to /a'],
+] as const)('a change from `%s` to `%s` is a loss', ([before, after, loss]) => {
+  expect(lossesOf(specOf(before), specOf(after))).toEqual([expect.stringContaining(loss)]);
+});
+
+test.for([
+  ['commit: async', 'commit: quorum'],
+  ['archive: { to: /a }', `backup: ${A}`],
+  [`backup: ${A}`, `backup: [${B}, ${A}]`],
+  [`backup: ${A}`, 'backup: { to: /a, full: daily 04:00 }'],
+] as const)('a change from `%s` to `%s` is no loss', ([before, after]) => {
+  expect(lossesOf(specOf(before), specOf(after))).toEqual([]);
+});
+
+test('a standby is a loss unless the request names it, and a replica is none', () => {
+  const before = specOf('', 'n1: primary, n2: replica, s1: standby');
+  const after = specOf('', 'n1: primary');
+  expect(lossesOf(before, after)).toEqual([
+    'this deletes the standby s1 of group main, with its data',
+  ]);
+  expect(lossesOf(before, after, { kind: 'remove', members: ['n2', 's1'] })).toEqual([]);
+});

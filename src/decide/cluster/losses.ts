@@ -1,0 +1,58 @@
+/** What a change of the manifest gives up, and so needs a person's yes for. Pure. */
+import { repositoriesOf, repositoryAt } from '../../contract/repositories.ts';
+import type { ClusterEdit } from '../../model/api.ts';
+import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
+import { PgorbitError } from '../../system/errors.ts';
+
+/**
+ * One sentence for each loss. A datanode that is removed loses nothing, since its rows move.
+ * @param edit absent for a whole manifest. An edit deletes only a standby that it names, or whose
+ * host it names.
+ */
+export function lossesOf(
+  before: ClusterSpec | null,
+  after: ClusterSpec,
+  edit?: ClusterEdit,
+): string[] {
+  return Object.values(before?.groups ?? {}).flatMap((was) => {
+    const now = after.groups[was.name];
+    if (now === undefined) return [];
+    return [
+      ...(edit === undefined ? deletedStandbys(was, now) : []),
+      ...endedBackups(was, now),
+      ...lowerCommit(was, now),
+    ];
+  });
+}
+
+const deletedStandbys = (was: GroupSpec, now: GroupSpec): string[] =>
+  Object.values(was.members)
+    .filter(({ name, role }) => role === 'standby' && !Object.hasOwn(now.members, name))
+    .map(({ name }) => `this deletes the standby ${name} of group ${was.name}, with its data`);
+
+const endedBackups = (was: GroupSpec, now: GroupSpec): string[] =>
+  repositoriesOf(was).flatMap(({ archive: { to }, backup }) => {
+    const kept = repositoryAt(now, to);
+    if (kept === undefined)
+      return `this ends the ${backup ? 'backups and the ' : ''}archiving of group ${was.name} to ${to}`;
+    return backup?.full != null && kept.backup?.full == null
+      ? `this ends the scheduled backups of group ${was.name} to ${to}`
+      : [];
+  });
+
+const lowerCommit = (was: GroupSpec, now: GroupSpec): string[] =>
+  was.commit === 'quorum' && now.commit === 'async'
+    ? [
+        `commits of group ${was.name} will no longer wait for a quorum, so the loss of a machine can lose them`,
+      ]
+    : [];
+
+/** @throws PgorbitError `unsafe` if there are any */
+export function refuseLosses(losses: readonly string[]): void {
+  if (losses.length > 0)
+    throw new PgorbitError(
+      'unsafe',
+      `nothing was changed, because this was not confirmed: ${losses.join('; ')}`,
+      { hint: 'confirm it with --yes, or with "yes": true in POST /v1/change' },
+    );
+}
