@@ -43,7 +43,7 @@ describe.skipIf(suite.skip)(`${suite.name}`, () => {
   });
 
   test('take over with the first commit, if the primary is lost right after it', LONG, async () => {
-    await cluster.must('switchover', '--to', 'n1');
+    await cluster.must('switchover', '--to', 'n1', '--accept-loss');
     await cluster.waitHealthy();
     const [target] = targetsOf(await cluster.uri('--member', 'n1'));
     const upgrading = cluster.cli(...UPGRADE);

@@ -160,7 +160,7 @@ test('a logical consumer that confirms nothing does not hold up a switchover', a
       )
       .toBe('true');
     await askMember(cluster, 'create table unheard ()');
-    await cluster.must('switchover', '--to', 'n2');
+    await cluster.must('switchover', '--to', 'n2', '--accept-loss');
   } finally {
     clearInterval(answering);
     drop(client);

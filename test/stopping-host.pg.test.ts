@@ -45,6 +45,7 @@ async function session(host: string, endpoint = 'rw'): Promise<Client> {
 
 test("the primary's host hands over, and breaks no transaction", async () => {
   const [writer, reader] = [await session('h2'), await session('h1', 'ro')];
+  await writer.query('create unlogged table carts as select 1');
   await writer.query('begin; create table kept as select 1 as i');
   await reader.query('begin; select 1');
   process.kill((await agentOf('h1'))!.pid, HALT_SIGNAL);
@@ -65,6 +66,14 @@ test("the primary's host hands over, and breaks no transaction", async () => {
     results: [{ kind: 'switchover', ok: true }],
   });
   expect(await hasEvent('hand-over-skipped')).toBe(false);
+  await expect
+    .poll(() => cluster.events())
+    .toContainEqual(
+      expect.objectContaining({
+        kind: 'unlogged-tables',
+        message: expect.stringContaining('postgres.public.carts'),
+      }),
+    );
 });
 
 longTest('`up` ends with the cause if a port has been taken meanwhile', async () => {

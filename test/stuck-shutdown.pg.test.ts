@@ -82,6 +82,7 @@ groups:
     await session.ended;
     expect(await lastEvent('backend-ended')).toMatch(new RegExp(`process ${backend} .*resumed`));
     expect(await sql('table kept')).toBe('4712');
+    await sql('drop table kept');
     await cluster.waitHealthy({ members: 2 });
   });
 

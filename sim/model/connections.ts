@@ -7,7 +7,14 @@ import { ModelLogger } from './logger.ts';
 import { ModelSql } from './sql.ts';
 import { historyOf } from './wal.ts';
 
-type Effects = 'connect' | 'connectLogger' | 'makeLoggerSlot' | 'askLineage' | 'ping' | 'knock';
+type Effects =
+  | 'connect'
+  | 'connectLogger'
+  | 'makeLoggerSlot'
+  | 'askLineage'
+  | 'findUnlogged'
+  | 'ping'
+  | 'knock';
 
 export function connectionsOf(agent: ModelAgent): Pick<Machine, Effects> {
   const { world, host, process: clock } = agent;
@@ -15,6 +22,8 @@ export function connectionsOf(agent: ModelAgent): Pick<Machine, Effects> {
   return {
     connect: (target) => new ModelSql(agent, target),
     connectLogger: (control) => connectLogger(agent, control),
+    // The simulated servers have no unlogged tables.
+    findUnlogged: async () => [],
     async makeLoggerSlot(logger, name) {
       await agent.pause();
       const server = disks.listening(logger.port);

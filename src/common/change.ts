@@ -29,6 +29,10 @@ export const knowsChanges = (status: StatusDocument): boolean =>
 export const knowsConsent = (status: StatusDocument): boolean =>
   lacking(answering(status), 'consent-to-losses').every(({ release }) => release === null);
 
+/** Throws `older-release`, which names the hosts. */
+export const requireConsentKnown = (status: StatusDocument, what: string): void =>
+  requireRelease(answering(status), 'consent-to-losses', what);
+
 export interface Wanted extends Edited {
   manifest: string;
   spec: ClusterSpec;

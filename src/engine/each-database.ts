@@ -3,7 +3,7 @@ import { errnoOf } from '../system/errors.ts';
 import { inSession, type Sql } from './sql.ts';
 import { DATABASE_NAMES } from './upgrade/survey.ts';
 
-const NO_SUCH_DATABASE = '3D000';
+export const NO_SUCH_DATABASE = '3D000';
 
 /**
  * Leaves out a database that is dropped meanwhile.

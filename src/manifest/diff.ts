@@ -443,6 +443,7 @@ const freeFields = (
   election_delay: formatDuration(g.electionDelayMs),
   stall_timeout: formatDuration(stallTimeoutOf(g)),
   preferred_primary: g.preferredPrimary ?? 'none',
+  switchover_may_lose: g.switchoverMayLose?.join(', ') ?? 'nothing',
   membership_timeout: formatDuration(g.membershipTimeoutMs),
   join_lag: formatSize(g.joinLagBytes),
   electable_lag: formatSize(g.electableLagBytes),

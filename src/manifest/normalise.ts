@@ -23,6 +23,7 @@ import type {
   RouterLimit,
   RouterSettings,
   Storage,
+  SwitchoverLoss,
   StoredVolume,
   ClusterSpec,
 } from '../model/spec.ts';
@@ -183,6 +184,7 @@ function volume(name: string, value: unknown, baseDir: string): StoredVolume {
 function group(name: string, value: Mapping, onlyHost: string, baseDir: string): GroupSpec {
   const share = value['reclone_above'];
   const reinit = text(value['reinit']) as GroupSpec['reinit'];
+  const mayLose = [...new Set(strings(value['switchover_may_lose']))].sort() as SwitchoverLoss[];
   const stallTimeoutMs = duration(value['stall_timeout']);
   const basis = {
     storage: (text(value['storage']) as Storage | undefined) ?? GROUP.storage,
@@ -210,6 +212,7 @@ function group(name: string, value: Mapping, onlyHost: string, baseDir: string):
     electionDelayMs: duration(value['election_delay']) ?? GROUP.electionDelayMs,
     ...(stallTimeoutMs !== null && { stallTimeoutMs }),
     preferredPrimary: text(value['preferred_primary']) ?? GROUP.preferredPrimary,
+    ...(mayLose.length > 0 && { switchoverMayLose: mayLose }),
     membershipTimeoutMs: duration(value['membership_timeout']) ?? GROUP.membershipTimeoutMs,
     joinLagBytes: bytes(value['join_lag']) ?? GROUP.joinLagBytes,
     electableLagBytes: bytes(value['electable_lag']) ?? GROUP.electableLagBytes,

@@ -430,6 +430,13 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
     STALL_TIMEOUT_MS,
     'How long a running primary may hang before a replica takes over.',
   ),
+  switchover_may_lose: z
+    .array(z.enum(['unlogged_tables', 'logical_slots'], { error: 'what a switchover may lose' }), {
+      error: 'a list: `[unlogged_tables]`',
+    })
+    .nullable()
+    .describe('What a switchover may lose without --accept-loss. Default: nothing.')
+    .optional(),
   preferred_primary: name('member')
     .describe('The member that becomes the primary again once it keeps up. Default: none.')
     .optional(),

@@ -21,6 +21,7 @@ import {
   suspendPostgres,
   type Postmaster,
 } from '../engine/postmaster.ts';
+import { findUnlogged } from '../engine/unlogged-contents.ts';
 import { findWatchdogs, startWatchdog } from '../engine/watchdog.ts';
 import type { SqlTarget } from '../engine/sql.ts';
 import type { Abandoned } from '../model/restore.ts';
@@ -308,6 +309,7 @@ export const MACHINE = {
     new LoggerClient(control, timeoutMs),
   makeLoggerSlot,
   askLineage,
+  findUnlogged,
   knock,
   ping,
 };

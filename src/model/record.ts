@@ -346,8 +346,12 @@ const operation = variants({
     from: text,
     to: text,
     step: oneOf('checkpoint', 'stop', 'promote'),
-    /** Whether to proceed even if logical slots have not been copied to the new primary yet. */
+    /** Whether to proceed despite any loss, without waiting for copies of logical slots. */
     losesSlots: optional(boolean),
+    /** Present if a person has accepted the loss of unlogged tables and logical slots. */
+    acceptLoss: flag,
+    /** Present if the primary is to restart in place if the switchover would lose something. */
+    orRestarts: flag,
     /** Whether idle transactions get as much time to end as running statements. */
     awaitsTransactions: flag,
   },
@@ -384,7 +388,7 @@ export const operationResult = object({
   kind: word<Operation['kind'] | 'reload' | Purpose>(),
   ok: boolean,
   message: text,
-  /** Why a restore has failed on its member's host. */
+  /** Why a restore has failed on its member's host, or why a switchover was refused. */
   error: optional(errorReport),
   /** What an upgrade or its rehearsal has found. */
   upgrade: optional(upgradedData),

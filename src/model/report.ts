@@ -263,6 +263,8 @@ export const memberReport = object({
   sessions: numberOrNull,
   /** Present while a backup, or a WAL receiver that is not pgorbit's, is connected. */
   hasGuests: flag,
+  /** The unlogged tables and sequences with contents, once a primary is ready for a switchover. */
+  unlogged: optional(texts),
   /** Present while no login like a client's has passed on this server, or been refused. */
   unchecked: flag,
   /** Absent for loggers, and while the server does not answer. A change alone causes no decision. */

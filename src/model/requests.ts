@@ -106,6 +106,10 @@ export const operateRequest = z.discriminatedUnion('kind', [
     kind: z.literal('switchover'),
     group: name,
     to: name.nullable().describe('null: the replica with the most WAL'),
+    acceptLoss: z
+      .boolean()
+      .exactOptional()
+      .describe('accept that unlogged tables are emptied, and logical slots stay behind'),
   }),
   /**
    * With `acceptLoss`, WAL that can't be read from the old primary is discarded. Such a request may

@@ -313,6 +313,9 @@ export const GROUP_KEYS: readonly string[] = [
 /** PostgreSQL would accept a misspelt key of `logs` as a setting of some extension. */
 export const isGroupKey = (name: string): boolean => GROUP_KEYS.includes(name.split('.')[0]!);
 
+const switchoverLoss = oneOf('unlogged_tables', 'logical_slots');
+export type SwitchoverLoss = TypeOf<typeof switchoverLoss>;
+
 export const groupSpec = object({
   name: text,
   storage,
@@ -371,6 +374,8 @@ export const groupSpec = object({
   stallTimeoutMs: optional(number),
   /** The member that becomes the primary again once it keeps up; null: any. */
   preferredPrimary: textOrNull,
+  /** What a switchover may lose without --accept-loss. Absent: nothing. */
+  switchoverMayLose: optional(list(switchoverLoss)),
   /** A voter is removed again if its addition is not confirmed within this many milliseconds. */
   membershipTimeoutMs: number,
   /** A new member becomes a voter once it lags by no more than this many bytes. */

@@ -43,7 +43,7 @@ export const OTHER_KINDS = [
   // Connections and settings
   'xmin-released', 'setting-put-back', 'accounts-restored', 'drift-repaired', 'views',
   // Replication slots
-  'logical-slots', 'slot-invalidated',
+  'logical-slots', 'unlogged-tables', 'switchover-withheld', 'slot-invalidated',
   // Archive and backups
   'archive-assigned', 'archive-streaming', 'archive-off', 'archive-error', 'archive-gap',
   'backup-done', 'backup-failed', 'backup-overdue', 'backup-pruned', 'backup-tested',

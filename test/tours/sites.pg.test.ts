@@ -121,7 +121,12 @@ step('it gets a new role by replication, and `password --user` tells it the pass
 });
 
 step('`site switchover` makes it the primary site', async () => {
-  await a.must('site', 'switchover');
+  await askMember(a, 'create unlogged table carts as select 1');
+  expect(await b.cli('site', 'switchover')).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining('postgres.public.carts'),
+  });
+  await a.must('site', 'switchover', '--accept-loss');
   await follows(b, a, 'n1');
   expect(await siteOf(b)).toMatchObject({ role: 'primary', epoch: 2 });
 });

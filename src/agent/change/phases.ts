@@ -2,6 +2,7 @@
  * The phases of a change. Each looks at the cluster as it is now and does what is missing, so a new
  * leading agent simply repeats the phase that is stored.
  */
+import { ofResult } from '../../decide/operation/stored.ts';
 import { proxiesOf } from '../../contract/proxies.ts';
 import { isBroken, missing, pendingLogins, unreadBackups } from '../../decide/cluster/health.ts';
 import { gtmsOf } from '../../decide/cluster/shards.ts';
@@ -211,9 +212,7 @@ async function operate({ agent, document, progress }: Attempt): Promise<ChangeDo
     }
   } else if (outcome !== 'running') {
     if (outcome.ok) return advance(document, { tasks });
-    throw new PgorbitError('operation-failed', outcome.message, {
-      hint: 'see `pgorbit events` and `pgorbit status`',
-    });
+    throw PgorbitError.fromReport(ofResult(task.group, outcome).error!);
   }
   return { waiting: operationsOf(agent, status), stuck: isBroken(status) };
 }

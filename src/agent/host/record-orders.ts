@@ -1,4 +1,5 @@
 /** The part of a member's orders that follows from its group's record. Pure. */
+import { acceptsLoss } from '../../decide/group/switchover-losses.ts';
 import { commitsAwaitReplica, upgradeToFollow } from '../../decide/group/upgrade-followers.ts';
 import { holderOf } from '../../decide/group/ceph.ts';
 import type { CephOrders, Orders } from '../../members/orders.ts';
@@ -30,6 +31,8 @@ export const ordersInRecord = (
   ...(commitsAwaitReplica(record) && { awaitsReplica: true }),
   ...(record.restore && purposeOf(record.restore.source) === 'rollback' && { isRollingBack: true }),
   ...(record.operation?.kind === 'switchover' && { successor: record.operation.to }),
+  ...(record.operation?.kind === 'switchover' &&
+    !acceptsLoss(record.operation) && { refusesLoss: true }),
   ...(record.operation?.kind === 'switchover' &&
     record.operation.awaitsTransactions && { awaitsTransactions: true }),
 });

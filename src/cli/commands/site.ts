@@ -17,12 +17,22 @@ function switchover(command: Command): void {
     '-t, --to <cluster>',
     'the new primary site; naming the site that is handing over cancels the hand-over (default: the standby site)',
   );
+  command.option(
+    '--accept-loss',
+    'accept that unlogged tables are emptied, and logical slots stay behind',
+  );
   command.example('pgorbit site switchover\npgorbit site switchover --cluster shop --to shop-b');
-  command.run<{ to?: string }>(async (context, _operands, { to }) => {
-    const { primary, epoch, status } = await switchSites(context, to ?? null);
-    context.out.text(`${primary} is the primary site now, in epoch ${epoch}.\n`);
-    context.out.document({ primary, epoch, status });
-  });
+  command.run<{ to?: string; acceptLoss?: boolean }>(
+    async (context, _operands, { to, acceptLoss }) => {
+      const { primary, epoch, status } = await switchSites(
+        context,
+        to ?? null,
+        acceptLoss === true,
+      );
+      context.out.text(`${primary} is the primary site now, in epoch ${epoch}.\n`);
+      context.out.document({ primary, epoch, status });
+    },
+  );
 }
 
 function promote(command: Command): void {

@@ -4,8 +4,8 @@ import { isUp } from '../../decide/cluster/health.ts';
 import { lsnNumber } from '../../decide/group/context.ts';
 import { askSource } from '../../engine/foreign/look.ts';
 import { foreignTarget } from '../../engine/foreign/server.ts';
-import { hasRows } from '../../engine/has-rows.ts';
-import { SqlSession, type Sql, type SqlTarget } from '../../engine/sql.ts';
+import { SqlSession, type SqlTarget } from '../../engine/sql.ts';
+import { findUnlogged } from '../../engine/unlogged-contents.ts';
 import type { Adoption, SourceAnswer } from '../../model/adoption.ts';
 import type { MemberStatus, StatusDocument } from '../../model/api.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
@@ -31,11 +31,14 @@ const NAMED_AT_MOST = 10;
 
 const listed = (names: readonly string[]): string => firstOf(names, NAMED_AT_MOST);
 
+const sessionTo = (target: SqlTarget): SqlSession =>
+  new SqlSession({ ...target, connectTimeoutMs: 10_000 });
+
 async function withSession<T>(
   target: SqlTarget,
   work: (sql: SqlSession) => Promise<T>,
 ): Promise<T> {
-  const sql = new SqlSession({ ...target, connectTimeoutMs: 10_000 });
+  const sql = sessionTo(target);
   try {
     return await work(sql);
   } catch (cause) {
@@ -168,42 +171,18 @@ function refuseUnlogged(names: readonly string[], have: string): void {
   if (names.length === 0) return;
   throw new PgorbitError(
     'unsafe',
-    `unlogged tables and sequences arrive empty, and these ${have}: ${listed(names)}`,
+    `unlogged tables and sequences arrive empty, and these ${have}: ${names.join(', ')}`,
     {
       hint: 'run ALTER TABLE or ALTER SEQUENCE … SET LOGGED on the old server, or add --discard-unlogged',
     },
   );
 }
 
-const UNLOGGED = `
-select c.oid, format('%I.%I', nspname, relname) as name, relkind = 'S' as "isSequence"
-from pg_class c join pg_namespace n on n.oid = relnamespace
-where relpersistence = 'u' and relkind in ('r', 'S') order by 1`;
-
-interface Unlogged {
-  oid: number;
-  name: string;
-  isSequence: boolean;
-}
-
-async function hasContents(sql: Sql, { oid, name, isSequence }: Unlogged): Promise<boolean> {
-  if (!isSequence) return hasRows(sql, name, CATCH_UP_MS);
-  const called = 'select where pg_sequence_last_value($1::oid) is not null';
-  return (await sql.query(called, [oid], { timeoutMs: CATCH_UP_MS })).length > 0;
-}
-
 /** The unlogged tables and sequences in all databases; with `used`, only those that have contents. */
-async function unloggedOn(target: SqlTarget, used: boolean): Promise<string[]> {
-  const databases = await withSession(target, (sql) =>
-    sql.query<{ database: string }>(
-      'select datname as database from pg_database where datallowconn and datconnlimit <> -2 order by 1',
-    ),
+const unloggedOn = (target: SqlTarget, used: boolean): Promise<string[]> =>
+  withSession(target, (sql) =>
+    findUnlogged(sql, (database) => sessionTo({ ...target, database }), {
+      timeoutMs: CATCH_UP_MS,
+      all: !used,
+    }),
   );
-  const found: string[] = [];
-  for (const { database } of databases)
-    await withSession({ ...target, database }, async (sql) => {
-      for (const one of await sql.query<Unlogged>(UNLOGGED))
-        if (!used || (await hasContents(sql, one))) found.push(`${database}.${one.name}`);
-    });
-  return found;
-}

@@ -6,6 +6,7 @@
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
 import type { OperateRequest } from '../../model/record.ts';
 import { PgorbitError } from '../../system/errors.ts';
+import { requireConsentKnown } from '../../common/change.ts';
 import { type Cluster, withCluster } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import { chooseMember, groupAmong } from '../../decide/cluster/names.ts';
@@ -30,16 +31,26 @@ export interface Operated {
 
 /**
  * Makes `member` the primary, by default the replica with the most WAL. No transactions are lost.
+ * Without `acceptLoss`, throws `unsafe` if unlogged tables or logical slots would be.
  */
-export function switchover(control: Control, which: Which): Promise<Operated> {
-  return operate(control, (groups) => {
+export function switchover(
+  control: Control,
+  { acceptLoss, ...which }: Which & { acceptLoss?: boolean | undefined },
+): Promise<Operated> {
+  return operate(control, (groups, status) => {
+    if (acceptLoss) requireConsentKnown(status, '`--accept-loss`');
     const { group, member } = choose(groups, which);
     if (member !== null && member === group.primary)
       throw new PgorbitError('usage', `${member} is the primary already`, {
         hint: 'see `pgorbit status`',
       });
     return {
-      request: { kind: 'switchover', group: group.name, to: member },
+      request: {
+        kind: 'switchover',
+        group: group.name,
+        to: member,
+        ...(acceptLoss && { acceptLoss }),
+      },
       step: `switch over from ${group.primary ?? 'the primary'}${member === null ? '' : ` to ${member}`}`,
     };
   });

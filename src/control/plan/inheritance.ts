@@ -20,6 +20,7 @@ const AS_WRITTEN = new Set([
   'election_timeout',
   'election_delay',
   'stall_timeout',
+  'switchover_may_lose',
 ]);
 
 /** Ports and paths come from the spec, because a manifest may leave them open or relative. */

@@ -2,6 +2,7 @@
  * Operations on two sites (linked clusters, one of which replicates the other): switchover,
  * promotion and detaching. The agents perform these operations, and continue if this process exits.
  */
+import { ASK_MS } from '../change/apply.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { RecoveryPoint } from '../../model/report.ts';
 import type { SiteStatus } from '../../model/site.ts';
@@ -29,12 +30,20 @@ export interface SwitchedOver {
  * Makes `to` the primary site. If `to` is null, the current standby site is chosen.
  * @throws `operation-failed` if the agents have canceled the switchover
  */
-export function switchSites(control: Control, to: string | null): Promise<SwitchedOver> {
+export function switchSites(
+  control: Control,
+  to: string | null,
+  acceptLoss: boolean,
+): Promise<SwitchedOver> {
   const { progress, signal } = control;
   return withCluster(control, async (cluster) => {
     const before = siteOf(await cluster.status());
     await awaitReclones(control, cluster);
-    const answer = await cluster.call('POST /v1/site/switchover', { to }, { signal });
+    const answer = await cluster.call(
+      'POST /v1/site/switchover',
+      { to, acceptLoss },
+      { signal, timeoutMs: ASK_MS },
+    );
     progress.background =
       'The sites continue in the background: `pgorbit status` on either side shows how far they are.';
     progress.step(`make ${answer.to} the primary site`);

@@ -30,6 +30,7 @@ const KEYS: readonly [key: string, Feature, IsNew][] = [
   // Turning it on also makes the servers refuse the routers of those releases.
   ['enforce_pg_hba', 'enforce-hba', ({ enforceHba: was }, now) => (now.enforceHba ?? was) !== was],
   ['reinit', 'manual-reinit', inEachGroup('reinit')],
+  ['switchover_may_lose', 'consent-to-losses', inEachGroup('switchoverMayLose')],
   ['pgbouncer', 'pgbouncer', inAnyGroup((group) => group.pgbouncer)],
   [
     'roles`, `databases` or `idle_timeout` of `router',

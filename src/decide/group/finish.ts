@@ -1,6 +1,7 @@
 /** Ends an operation and keeps its result in the record for the client that waits for it. */
 import type { Context } from './context.ts';
 import type { OperationResult } from '../../model/record.ts';
+import type { ErrorReport } from '../../system/errors.ts';
 import type { EventDraft } from '../../system/event.ts';
 import { begunOf } from '../operation/stored.ts';
 
@@ -13,12 +14,20 @@ export function finish(
   ok: boolean,
   message: string,
   level: EventDraft['level'] = ok ? 'info' : 'error',
+  error?: ErrorReport,
 ): void {
   const operation = context.record.operation;
   if (operation === null) return;
   const { id, kind } = operation;
   const begun = begunOf(operation);
-  const result: OperationResult = { id, kind, ok, message, ...(begun && { begun }) };
+  const result: OperationResult = {
+    id,
+    kind,
+    ok,
+    message,
+    ...(error && { error }),
+    ...(begun && { begun }),
+  };
   context.tell({
     level,
     kind: `${operation.kind}-${ok ? 'done' : 'failed'}`,

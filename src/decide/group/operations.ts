@@ -22,10 +22,18 @@ import { awaitsNews, noNews } from './news.ts';
 import { drainUnnoticed, hasCaughtUp } from './reclone.ts';
 import { reinit } from './reinit.ts';
 import { leaveStoppingHost } from './stopping-host.ts';
+import {
+  acceptsLoss,
+  mayLose,
+  refusalOf,
+  strandedSlots,
+  type Losses,
+} from './switchover-losses.ts';
 import { hasSeveralDisks } from './witnesses.ts';
 import type { Operation, WalPosition } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { traitsOf } from '../../model/storage.ts';
+import type { PgorbitError } from '../../system/errors.ts';
 import { hasRoom, isFull } from './full-disk.ts';
 
 /** Time limit for one step of an operation. */
@@ -75,6 +83,8 @@ function forward<K extends Operation['kind']>(
  * How long the preferred primary must have kept up. After a failover it may still be catching up.
  */
 const PREFER_AFTER_MS = 30_000;
+/** Only a switchover looks into unlogged tables, so one that they have prevented is tried again. */
+const PREFER_AGAIN_MS = 3_600_000;
 
 function prefer(context: Context): boolean {
   const { record, spec } = context;
@@ -90,8 +100,26 @@ function prefer(context: Context): boolean {
     return false;
   const ready =
     canTakeOver(context, wish) && missingSlots(context, record.primary, wish).length === 0;
-  if (context.heldFor(`prefer:${wish}:${record.term}`, ready) < PREFER_AFTER_MS) return false;
   const id = `prefer-${wish}-${record.term}`;
+  const wasRefused =
+    record.results.find((result) => result.id === id)?.error?.code === 'unsafe' &&
+    !mayLose(spec, 'unlogged_tables');
+  const waited = context.heldFor(`prefer:${wish}:${record.term}`, ready);
+  if (waited < (wasRefused ? PREFER_AGAIN_MS : PREFER_AFTER_MS)) return false;
+  const refusal = refusalOf(spec, {
+    logical_slots: strandedSlots(spec, context.report(record.primary)),
+  });
+  if (refusal !== null) {
+    if (context.recall(id) === undefined)
+      context.tell({
+        level: 'warning',
+        kind: 'switchover-withheld',
+        member: wish,
+        message: `the preferred primary ${wish} does not take over: ${refusal.message}`,
+      });
+    context.remember(id, 1);
+    return false;
+  }
   context.change({
     operation: { id, kind: 'switchover', from: record.primary, to: wish, step: 'checkpoint' },
   });
@@ -148,13 +176,23 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
       finish(context, false, `${operation.to} cannot take over: its host is stopping`);
       return true;
     }
+    const losses = {
+      unlogged_tables: from?.unlogged ?? [],
+      logical_slots: strandedSlots(context.spec, from),
+    };
+    const refusal = acceptsLoss(operation) ? null : refusalOf(context.spec, losses);
+    if (refusal !== null) {
+      withhold(context, operation, refusal);
+      return true;
+    }
     const both =
       isFull(context, operation.from) ||
       (from?.reached === 'checkpoint' && to?.reached === 'checkpoint');
     const missing =
       operation.losesSlots === true ? [] : missingSlots(context, operation.from, operation.to);
     const waited = context.heldFor(`${operation.id}:checkpoint`, true);
-    if (waited > STEP_MS) {
+    const givesUpCopies = waited > STEP_MS && both && operation.acceptLoss === true;
+    if (waited > STEP_MS && !givesUpCopies) {
       const why =
         both && missing.length > 0
           ? `${operation.to} has no complete copy of the logical slots ${missing.join(', ')} yet, which their consumers have to use first (\`pgorbit promote ${operation.to} --force\` does not wait for them)`
@@ -163,8 +201,8 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
       finish(context, false, `${why}; ${operation.from} remains the primary`);
       return true;
     }
-    if (!both || missing.length > 0) return false;
-    warnOfSlots(context, operation);
+    if (!both || (missing.length > 0 && !givesUpCopies)) return false;
+    warnOfLosses(context, operation, losses);
     context.change({ operation: { ...operation, step: 'stop' } });
     return true;
   }
@@ -213,15 +251,38 @@ function missingSlots(context: Context, from: string, to: string): string[] {
   return slotsOf(from).filter((name) => !copied.includes(name));
 }
 
-function warnOfSlots(context: Context, { id, from, to }: Of<'switchover'>): void {
-  const lost = context.report(from)?.logicalSlots?.filter(({ lasts }) => !lasts) ?? [];
-  if (lost.length > 0 && !traitsOf(context.spec).movesImage)
+/** Calls off a switchover that would lose something. One that belongs to a restart ends in place. */
+function withhold(context: Context, operation: Of<'switchover'>, refusal: PgorbitError): void {
+  const { id, from, begun, orRestarts } = operation;
+  if (!orRestarts) {
+    const message = `${refusal.message}; ${from} remains the primary`;
+    return finish(context, false, message, 'warning', refusal.toReport());
+  }
+  context.change({
+    operation: { id, kind: 'restart', left: [from], current: null, ...(begun && { begun }) },
+  });
+  context.tell({
+    level: 'warning',
+    kind: 'switchover-withheld',
+    member: from,
+    operation: id,
+    message: `${from} restarts in place, because ${refusal.message}`,
+  });
+}
+
+function warnOfLosses(context: Context, { id, to }: Of<'switchover'>, losses: Losses): void {
+  const warning = { level: 'warning', member: to, operation: id } as const;
+  if (losses.unlogged_tables.length > 0)
     context.tell({
-      level: 'warning',
+      ...warning,
+      kind: 'unlogged-tables',
+      message: `the switchover to ${to} empties the unlogged tables and sequences ${losses.unlogged_tables.join(', ')}`,
+    });
+  if (losses.logical_slots.length > 0)
+    context.tell({
+      ...warning,
       kind: 'logical-slots',
-      member: to,
-      operation: id,
-      message: `consumers of the logical slots ${lost.map(({ name }) => name).join(', ')} can't continue on ${to}: only slots with \`failover\` are copied, from PostgreSQL 17 on`,
+      message: `consumers of the logical slots ${losses.logical_slots.join(', ')} can't continue on ${to}: only slots with \`failover\` are copied, from PostgreSQL 17 on`,
     });
 }
 
@@ -378,7 +439,15 @@ function handOver(context: Context, { id, begun }: Of<'restart'>, from: string):
     return true;
   }
   context.change({
-    operation: { id, kind: 'switchover', from, to, step: 'checkpoint', ...(begun && { begun }) },
+    operation: {
+      id,
+      kind: 'switchover',
+      from,
+      to,
+      step: 'checkpoint',
+      orRestarts: true,
+      ...(begun && { begun }),
+    },
   });
   context.tell({
     level: 'info',

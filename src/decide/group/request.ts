@@ -24,6 +24,7 @@ import { refuseForMaintenance } from './maintenance.ts';
 import { noNews, refuseUnknown } from './news.ts';
 import { acceptRestore } from './restore-request.ts';
 import { cannotHandOver, isFailoverDue } from './stall.ts';
+import { refusalOf, strandedSlots } from './switchover-losses.ts';
 import type { GroupRecord, OperateRequest, Operation } from '../../model/record.ts';
 import type { MemberProblem, PageCheck } from '../../model/report.ts';
 import type { RestoreAction } from '../../model/restore.ts';
@@ -182,15 +183,7 @@ function operationFor(
         if (candidates(context).includes(to)) return { id, kind: 'promote', to, acceptLoss: false };
       }
       refuseIfHung(context, request.to);
-      return (
-        fromCrashedFull(context, request.to, id) ?? {
-          id,
-          kind: 'switchover',
-          from: presentPrimary(context),
-          to: switchoverTarget(context, request.to),
-          step: 'checkpoint',
-        }
-      );
+      return fromCrashedFull(context, request.to, id) ?? plannedSwitchover(context, request, id);
     case 'promote': {
       known(context, [request.member]);
       if (
@@ -266,6 +259,27 @@ function operationFor(
       };
     }
   }
+}
+
+/** Unlogged tables are not known yet: the primary looks for them when the switchover has begun. */
+function plannedSwitchover(
+  context: Context,
+  { to: wanted, acceptLoss }: Extract<OperateRequest, { kind: 'switchover' }>,
+  id: string,
+): Operation {
+  const { spec } = context;
+  const from = presentPrimary(context);
+  const to = switchoverTarget(context, wanted);
+  const refusal = refusalOf(spec, { logical_slots: strandedSlots(spec, context.report(from)) });
+  if (refusal !== null && !acceptLoss) throw refusal;
+  return {
+    id,
+    kind: 'switchover',
+    from,
+    to,
+    step: 'checkpoint',
+    ...(acceptLoss && { acceptLoss }),
+  };
 }
 
 /**

@@ -25,7 +25,7 @@ export function leaveStoppingHost(context: Context, successors: () => string[]):
       from: primary,
       to,
       step: 'checkpoint',
-      // The failover that would follow otherwise waits for no slots either.
+      // The failover that would follow otherwise loses as much, and waits for no slots either.
       losesSlots: true,
       awaitsTransactions: true,
     },

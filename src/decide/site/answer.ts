@@ -29,6 +29,7 @@ export function positionIn(report: MemberReport | null): WalPosition | null {
 export function groupAnswer(record: GroupRecord, seen: Reports, now: number): SiteGroup {
   const report = leaderReport(record, seen, now);
   const leader = record.primary === null ? undefined : record.members[record.primary];
+  const slots = (report?.logicalSlots ?? []).flatMap(({ name, lasts }) => (lasts ? name : []));
   return {
     systemIdentifier: record.systemIdentifier,
     leader:
@@ -44,5 +45,6 @@ export function groupAnswer(record: GroupRecord, seen: Reports, now: number): Si
     position: positionIn(report),
     timelines: record.timelines,
     newest: newestTimeline(record, seen),
+    ...(slots.length > 0 && { slots }),
   };
 }

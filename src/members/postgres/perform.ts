@@ -9,7 +9,6 @@ import { withSettings } from '../../engine/accounts.ts';
 import { isAway } from '../../engine/sql.ts';
 import type { Endpoint } from '../../model/record.ts';
 import { requireSource } from '../require-source.ts';
-import { mayKeepWriting } from './may-write.ts';
 import type { Member } from './member.ts';
 import type { Step } from './next-step.ts';
 import { requireCopyAllowed } from './require-copy.ts';
@@ -17,9 +16,8 @@ import { attach, type AttachTimes } from './steps/attach.ts';
 import { attachByCopy } from './steps/attach-copy.ts';
 import { attachByReuse } from './steps/attach-reuse.ts';
 import { attachBySnapshot } from './steps/attach-snapshot.ts';
+import { checkpoint } from './steps/checkpoint.ts';
 import { createSystem } from './steps/create.ts';
-import { hasProxy } from '../../engine/routed-rules.ts';
-import { awaitStatements } from './steps/drain.ts';
 import { switchData } from './steps/restore.ts';
 import { rewindMember } from './steps/rewind.ts';
 import { start } from './steps/start.ts';
@@ -147,14 +145,7 @@ export async function perform(
       await member.folder.markTerm(orders.term);
       return null;
     case 'checkpoint':
-      if (hasProxy(orders.spec) && member.observation?.inRecovery === false) {
-        member.nowDoing('waiting for running statements');
-        await awaitStatements(member, signal);
-        if (signal.aborted || !mayKeepWriting(member)) return null;
-      }
-      member.nowDoing('checkpoint');
-      await member.sql().checkpoint();
-      member.memory.noteCheckpoint();
+      await checkpoint(member, signal);
       return null;
     case 'take-image':
       if (image) await takeImage(member, image, signal);

@@ -162,6 +162,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     if (this.#firstQuorum.isPending((this.seenUnder ?? member.orders).goal)) report.change = null;
     if (member.observer.crash !== null) report.crash = member.observer.crash;
     if (report.ready && member.observer.problems.isUnchecked) report.unchecked = true;
+    if (member.memory.unlogged.length > 0) report.unlogged = member.memory.unlogged;
     if (stall !== null) report.stall = stall;
     if (this.#watch.hasKilled) report.killed = true;
     if (upstreamStall !== null) report.upstreamStall = upstreamStall;

@@ -7,6 +7,7 @@ export class StepMemory {
   readonly #member: Pick<Basics, 'orders'>;
   /** The value of #checkpointKey at the last checkpoint. */
   #checkpointedFor: string | null = null;
+  #unlogged: string[] = [];
   /** The incarnation for which a rewind failed. */
   #rewindFailedFor = 0;
   /** The incarnation for which the files from before a major upgrade could not be reused. */
@@ -28,6 +29,11 @@ export class StepMemory {
 
   get checkpointed(): boolean {
     return this.#checkpointedFor === this.#checkpointKey;
+  }
+
+  /** See `MemberReport.unlogged`. */
+  get unlogged(): string[] {
+    return this.checkpointed ? this.#unlogged : [];
   }
 
   /** If so, the member gets a new copy of the data. */
@@ -61,7 +67,8 @@ export class StepMemory {
     this.#verified = null;
   }
 
-  noteCheckpoint(): void {
+  noteCheckpoint(unlogged: string[] = []): void {
+    this.#unlogged = unlogged;
     this.#checkpointedFor = this.#checkpointKey;
   }
 

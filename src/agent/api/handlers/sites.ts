@@ -8,6 +8,7 @@ import type { Agent } from '../../agent.ts';
 import { isSite, siteNamed } from '../../../common/identity/ca.ts';
 import { begunBy, type CallContext } from '../../rpc/server.ts';
 import { receives, recoveryPoints } from '../../site/leading.ts';
+import { refuseSiteLosses } from '../../site/losses.ts';
 import { isSilence } from '../../../common/rpc/silence.ts';
 import { changeDocument } from '../../../consensus/change.ts';
 import { SITE_KEY } from '../../../consensus/store.ts';
@@ -18,6 +19,8 @@ import type { Handlers } from '../handler.ts';
  * does not answer counts as lost.
  */
 const ASK_MS = 3_000;
+/** Before the other site begins a hand-over, it looks for unlogged tables. */
+const HAND_OVER_MS = 20_000;
 
 /**
  * Refuses the call from any site but the linked one: a detached site may still have a valid
@@ -118,13 +121,18 @@ export const SITES_HANDLERS = {
     };
   },
 
-  'POST /v1/site/switchover': async (agent, { to }, context) => {
+  'POST /v1/site/switchover': async (agent, { to, acceptLoss = false }, context) => {
     requirePeer(agent, context);
     await agent.decider.awaitNews();
     const { revision, document } = present(agent);
     const ask = agent.keeper.ask(document);
     const wanted = to ?? otherSite(ask);
-    const act = switchover(ask, wanted, begunBy(context));
+    let act = switchover(ask, wanted, begunBy(context));
+    if (act.do === 'write' && act.document.handOver !== null && !acceptLoss) {
+      await refuseSiteLosses(agent, ask.answer!);
+      // Another operation may have begun meanwhile.
+      act = switchover(agent.keeper.ask(document), wanted, begunBy(context));
+    }
     if (act.do === 'ask-peer') {
       if (isSite(context.caller))
         throw new PgorbitError(
@@ -135,8 +143,8 @@ export const SITES_HANDLERS = {
       return agent.keeper.line.call(
         document.peer,
         'POST /v1/site/switchover',
-        { to: wanted },
-        { by: context.by, timeoutMs: ASK_MS, signal: context.signal },
+        { to: wanted, acceptLoss },
+        { by: context.by, timeoutMs: HAND_OVER_MS, signal: context.signal },
       );
     }
     if (act.do === 'write') {

@@ -50,7 +50,14 @@ export const handOver = call({
   summary: 'Begins to make another site the primary site; the status shows the progress',
   callers: SITES,
   leader: true,
-  request: z.object({ to: text.describe('null: the standby site') }),
+  forwardMs: 30_000,
+  request: z.object({
+    to: text.describe('null: the standby site'),
+    acceptLoss: z
+      .boolean()
+      .exactOptional()
+      .describe('accept that unlogged tables are emptied, and logical slots stay behind'),
+  }),
   answer: z.object({ to: name }),
 });
 

@@ -83,6 +83,8 @@ export const TITLES: Readonly<Record<string, Titles>> = {
   'leader-lost': ['接替跟随另一站点', 'another member follows the other site'],
   leaving: ['正在脱离集群'],
   'logger-ended': ['logger 进程退出'],
+  'unlogged-tables': ['无日志表被清空', 'unlogged tables are emptied'],
+  'switchover-withheld': ['未执行主动切换', 'switchover withheld'],
   'logical-slots': ['部分逻辑复制槽无法保留', 'logical slots are lost'],
   'loss-accepted': ['已按要求丢弃无法读取的提交'],
   'manifest-changed': ['配置已变更', 'configuration changed'],

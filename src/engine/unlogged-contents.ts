@@ -1,0 +1,97 @@
+/** Finds the unlogged tables and sequences whose contents a promotion would lose. */
+import { NO_SUCH_DATABASE } from './each-database.ts';
+import { hasRows } from './has-rows.ts';
+import { errnoOf } from '../system/errors.ts';
+import { inSession, type Sql } from './sql.ts';
+
+/** The search ends when it has found more than this. */
+const NAMED = 10;
+/** No more relations than this are examined in a database. */
+const EXAMINED = 100;
+
+/** Stands for the result if findUnlogged() has failed. */
+export const NOT_EXAMINED = '*.* (could not be examined)';
+
+/** Only unlogged relations have an initialization fork, so the other databases need no session. */
+const DATABASES = String.raw`
+with folders(path) as (select 'base' union all
+  select concat_ws('/', 'pg_tblspc', oid, version) from pg_tablespace, pg_ls_dir('pg_tblspc/' || oid, true, false) version
+  where starts_with(version, 'PG_'))
+select datname::text as name from pg_database d where datconnlimit <> -2
+  and exists (select from folders, pg_ls_dir(path || '/' || d.oid, true, false) file where file like '%\_init')
+order by 1`;
+
+/** Citus would hide its shards, and send the temporary objects of hasRows() to other nodes. */
+const WITHOUT_CITUS =
+  "set citus.show_shards_for_app_name_prefixes = '*'; set citus.enable_ddl_propagation = off";
+
+/**
+ * With $1, tables without pages are left out. Unlike pg_relation_size(), this waits for no lock.
+ * pgorbit's own tables are in the two schemas of the system.
+ */
+const RELATIONS = `
+select c.oid, format('%I.%I', nspname, relname) as name, relkind = 'S' as "isSequence"
+from pg_class c join pg_namespace n on n.oid = relnamespace
+where relpersistence = 'u' and relkind in ('r', 'S') and nspname not in ('pg_catalog', 'information_schema')
+  and case when $1 and relpersistence = 'u' then (pg_stat_file(pg_relation_filepath(c.oid), true)).size > 0 else true end
+order by 1 limit ${EXAMINED + 1}`;
+
+interface Relation {
+  oid: number;
+  name: string;
+  isSequence: boolean;
+}
+
+async function hasContents(
+  sql: Sql,
+  { oid, name, isSequence }: Relation,
+  timeoutMs: number,
+): Promise<boolean> {
+  if (!isSequence) return hasRows(sql, name, timeoutMs);
+  const called = 'select where pg_sequence_last_value($1::oid) is not null';
+  return (await sql.query(called, [oid], { timeoutMs })).length > 0;
+}
+
+/**
+ * Names the first of them as DATABASE.SCHEMA.NAME. What could not be examined, for a lock, an error or
+ * lack of time, may have contents, and is named as such.
+ * @param server a superuser's session with pgorbit's search_path
+ * @param open returns another such session, which this function closes
+ * @param options.all also names the empty ones. Only this works on a standby.
+ * @throws if the databases can't be listed
+ */
+export async function findUnlogged(
+  server: Sql,
+  open: (database: string) => Sql,
+  { timeoutMs, all = false }: { timeoutMs: number; all?: boolean },
+): Promise<string[]> {
+  const end = performance.now() + timeoutMs;
+  const left = (): number => {
+    const ms = Math.ceil(end - performance.now());
+    if (ms <= 0) throw new Error('the time has run out');
+    return ms;
+  };
+  const databases = await server.query<{ name: string }>(DATABASES, [], { timeoutMs });
+  const found: string[] = [];
+  for (const { name: database } of databases) {
+    let subject = '*';
+    try {
+      left();
+      await inSession(open(database), async (sql) => {
+        await sql.query(WITHOUT_CITUS, [], { timeoutMs: left() });
+        const relations = await sql.query<Relation>(RELATIONS, [!all], { timeoutMs: left() });
+        for (const one of relations.slice(0, EXAMINED)) {
+          if (found.length > NAMED) return;
+          subject = one.name;
+          if (all || (await hasContents(sql, one, left()))) found.push(`${database}.${one.name}`);
+        }
+        if (relations.length > EXAMINED) found.push(`${database}.* (too many to examine)`);
+      });
+    } catch (error) {
+      if (errnoOf(error) !== NO_SUCH_DATABASE)
+        found.push(`${database}.${subject} (could not be examined)`);
+    }
+    if (found.length > NAMED) return [...found.slice(0, NAMED), 'and more'];
+  }
+  return found;
+}
