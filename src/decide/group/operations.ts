@@ -271,17 +271,20 @@ function withhold(context: Context, operation: Of<'switchover'>, refusal: Pgorbi
 }
 
 function warnOfLosses(context: Context, { id, to }: Of<'switchover'>, losses: Losses): void {
-  const warning = { level: 'warning', member: to, operation: id } as const;
   if (losses.unlogged_tables.length > 0)
     context.tell({
-      ...warning,
+      level: 'warning',
       kind: 'unlogged-tables',
+      member: to,
+      operation: id,
       message: `the switchover to ${to} empties the unlogged tables and sequences ${losses.unlogged_tables.join(', ')}`,
     });
   if (losses.logical_slots.length > 0)
     context.tell({
-      ...warning,
+      level: 'warning',
       kind: 'logical-slots',
+      member: to,
+      operation: id,
       message: `consumers of the logical slots ${losses.logical_slots.join(', ')} can't continue on ${to}: only slots with \`failover\` are copied, from PostgreSQL 17 on`,
     });
 }

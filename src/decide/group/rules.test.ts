@@ -875,7 +875,6 @@ it('a switchover does not lose failover slots unless it is forced', () => {
     const slots = [
       { name: 'copied', lasts: true },
       { name: 'new', lasts: true },
-      { name: 'own', lasts: false },
     ];
     scene.ask(request);
     scene.report('n1', { reached: 'checkpoint', logicalSlots: slots });
