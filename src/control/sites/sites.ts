@@ -2,7 +2,6 @@
  * Operations on two sites (linked clusters, one of which replicates the other): switchover,
  * promotion and detaching. The agents perform these operations, and continue if this process exits.
  */
-import { ASK_MS } from '../change/apply.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { RecoveryPoint } from '../../model/report.ts';
 import type { SiteStatus } from '../../model/site.ts';
@@ -19,6 +18,8 @@ import { checkedStatus, waitFor } from '../observe/wait.ts';
 
 /** Allows for the shutdown checkpoints of the old primaries and for the promotions. */
 const SWITCHOVER_MS = 300_000;
+/** Before it begins a hand-over, the primary site looks for unlogged tables. */
+const ASK_MS = 40_000;
 
 export interface SwitchedOver {
   primary: string;
