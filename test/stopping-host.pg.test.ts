@@ -57,6 +57,15 @@ test("the primary's host hands over, and breaks no transaction", async () => {
 
   const ownRouter = async () => (await cluster.group()).routers.find(({ host }) => host === 'h1');
   await expect.poll(ownRouter).toMatchObject({ error: { message: 'its host is stopping' } });
+  // The leading agent keeps this event, and may be the one that stops.
+  await expect
+    .poll(() => cluster.events())
+    .toContainEqual(
+      expect.objectContaining({
+        kind: 'unlogged-tables',
+        message: expect.stringContaining('postgres.public.carts'),
+      }),
+    );
   await reader.query('select 1; commit');
   await expect.poll(() => agentOf('h1')).toBeNull();
 
@@ -66,14 +75,6 @@ test("the primary's host hands over, and breaks no transaction", async () => {
     results: [{ kind: 'switchover', ok: true }],
   });
   expect(await hasEvent('hand-over-skipped')).toBe(false);
-  await expect
-    .poll(() => cluster.events())
-    .toContainEqual(
-      expect.objectContaining({
-        kind: 'unlogged-tables',
-        message: expect.stringContaining('postgres.public.carts'),
-      }),
-    );
 });
 
 longTest('`up` ends with the cause if a port has been taken meanwhile', async () => {
