@@ -18,13 +18,16 @@ import {
   fenceLeavesTheExport,
   fencesAreForgotten,
   lateRequestsAreServed,
+  lostCommitsAreErased,
   namesAreForEver,
   nobodyIsRecalled,
+  noWriterIsAwaited,
   oneVoteElects,
   onlyTheFirstPredecessor,
   onlyTheManifestsTimeout,
   removedPredecessorsGoAtOnce,
   silenceIsEvidence,
+  theDefaultMayLose,
   votersChangeAtOnce,
 } from './bites.ts';
 import { runSeed, type RunOptions } from './run.ts';
@@ -60,6 +63,7 @@ const shared: Wanted = { topology: 'shared-async' };
 const network: Wanted = { topology: 'network-async', wishes: 'none' };
 const ceph: Wanted = { topology: 'ceph-async', wishes: 'none' };
 const quorum: Wanted = { topology: 'local-quorum' };
+const alone: Wanted = { topology: 'local-async', wishes: 'none' };
 const lasting: Wanted = { ...quorum, faults: ['kill-any'], wishes: 'none', checkRecovery: true };
 /** The old primary is unreachable, and resumes just when the voters give their promises. */
 const deposed: Wanted = { ...quorum, faults: ['depose', 'replay-conflict'] };
@@ -93,6 +97,26 @@ describe('the simulation finds a violation: without', () => {
         faults: ['hang-postmaster', 'block-port'],
       },
       LOST,
+    ],
+    [
+      'waiting for the WAL of a crashed primary, commits are lost although its disk is there',
+      { ...alone, decide: noWriterIsAwaited, faults: ['kill-primary'], disksStay: true },
+      LOST,
+    ],
+    [
+      'a safe default, a lost machine costs commits',
+      {
+        ...alone,
+        topology: 'local-default',
+        decide: theDefaultMayLose,
+        faults: ['crash-primary-host', 'isolate-primary'],
+      },
+      LOST,
+    ],
+    [
+      'keeping the data that a failover has left, a rewind erases the only copy of commits',
+      { ...alone, decide: lostCommitsAreErased, faults: ['isolate-primary'] },
+      ['deleted-commit'],
     ],
     ['replay to the last record, commits are lost', { ...shared, rules: { replay: false } }, LOST],
     [

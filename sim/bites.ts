@@ -228,11 +228,36 @@ export const nobodyIsRecalled = changed((_, after) => ({
 /** A member that has restarted still counts as a witness. */
 export const everyProcessIsTheSame = reporting((report) => ({ ...report, process: 'the same' }));
 
+/** An election takes the disk of every former primary for lost. */
+export const noWriterIsAwaited: Decide = (input) => {
+  const writers = input.record?.promotion?.predecessors.map(({ member }) => member) ?? [];
+  const seen = Object.entries(input.seen).map(([name, one]) => [
+    name,
+    writers.includes(name) ? { ...one, report: { ...one.report, empty: true } } : one,
+  ]);
+  return decideGroup({ ...input, seen: Object.fromEntries(seen) });
+};
+
+/** A group without the key `commit` fails over as if `async` were written. */
+export const theDefaultMayLose: Decide = (input) =>
+  decideGroup({ ...input, spec: { ...input.spec, commit: 'async', isCommitChosen: true } });
+
+/** No member's data are kept after a promotion that has gone without them. */
+export const lostCommitsAreErased: Decide = (input) => {
+  const decision = decideGroup(input);
+  if (decision.record === null) return decision;
+  const members = Object.values(decision.record.members).map(({ kept: _, ...one }) => [
+    one.name,
+    one,
+  ]);
+  return { ...decision, record: { ...decision.record, members: Object.fromEntries(members) } };
+};
+
 /** A primary that hangs is replaced as in a quorum group, although its commits wait for nobody. */
 export const everyHungPrimaryIsReplaced: Decide = (input) => {
   const { record, seen } = input;
   if (record === null || seen[record.primary ?? '']?.report.stall === undefined)
-    return decideGroup(input);
+    return noWriterIsAwaited(input);
   const voters = Object.keys(record.members);
   const decision = decideGroup({ ...input, record: { ...record, voters } });
   return decision.record?.promotion == null
