@@ -89,7 +89,9 @@ async function inGroup<T>(
         },
       ]);
       const main = {
-        ...(way === 'ext4' ? { storage: 'local' } : { volume: 'main', reclone_above: 0 }),
+        ...(way === 'ext4'
+          ? { storage: 'local', commit: 'async' }
+          : { volume: 'main', reclone_above: 0 }),
         ...(way === 'btrfs with wal' && { wal: disk }),
         members: Object.fromEntries(members),
       };

@@ -60,19 +60,16 @@ async function command(cluster: TestCluster, ...args: string[]): Promise<void> {
   if (code !== 0) throw new Error(`pgorbit ${args.join(' ')}: ${stderr}${await cluster.story()}`);
 }
 
-/** The primary crashes with a commit that the replica lacks. */
+/** The replica is promoted by hand. It gets no commit, for which its data would be kept. */
 async function rewind(cluster: TestCluster): Promise<void> {
-  const sender = Number(await askMember(cluster, 'select pid from pg_stat_replication'));
-  process.kill(sender, 'SIGSTOP');
-  await askMember(cluster, 'create table lost as select 1');
-  await cluster.kill('n1');
+  await askMember(cluster, 'select pg_promote(false)', 'n2');
   for (const end = performance.now() + STEP_MS; performance.now() < end; await sleep(1_000)) {
     const events = await cluster.events();
     if (events.some(({ kind }) => kind === 'rewind-impossible')) break;
     if (events.some(({ kind, message }) => kind === 'rewound' && /rewound to/.test(message)))
       return;
   }
-  throw new Error(`n1 was not rewound: ${await cluster.story()}`);
+  throw new Error(`n2 was not rewound: ${await cluster.story()}`);
 }
 
 function stepsOf(cluster: TestCluster): Record<string, () => Promise<void>> {
