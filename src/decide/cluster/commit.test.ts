@@ -66,4 +66,6 @@ it('a change starts the default quorum only among upgraded agents, and never end
   expect(withoutEarlyQuorum(two, three, MIXED).groups['main']?.commit).toBe('async');
   expect(withoutEarlyQuorum(two, three, UPGRADED)).toEqual(three);
   expect(withoutEarlyQuorum(three, three, MIXED)).toEqual(three);
+  const planned = withoutEarlyQuorum(two, three, MIXED);
+  expect(withoutEarlyQuorum(three, planned, UPGRADED)).toEqual(three);
 });

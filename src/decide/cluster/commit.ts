@@ -3,7 +3,7 @@ import { lacking, type HostRelease } from '../../contract/release.ts';
 import { commitOf } from '../../manifest/commit.ts';
 import { setEntry, writtenAt } from '../../manifest/edit.ts';
 import type { ClusterDocument } from '../../model/api.ts';
-import { isQuorumDue } from '../../model/commit.ts';
+import { commitByVoters, isQuorumDue } from '../../model/commit.ts';
 import type { ClusterSpec, Commit, GroupSpec } from '../../model/spec.ts';
 
 type Stored = Pick<ClusterDocument, 'manifest' | 'spec'>;
@@ -25,12 +25,13 @@ export function withoutEarlyQuorum(
   after: ClusterSpec,
   agents: readonly HostRelease[],
 ): ClusterSpec {
-  if (areUpgraded(agents.filter(({ release }) => release !== null))) return after;
-  return withGroups(after, (group) =>
-    group.isCommitChosen === false && before.groups[group.name]?.commit === 'async'
-      ? { ...group, commit: 'async' }
-      : group,
-  );
+  const isEarly = !areUpgraded(agents.filter(({ release }) => release !== null));
+  return withGroups(after, (group) => {
+    if (group.isCommitChosen !== false) return group;
+    const waits = isEarly && before.groups[group.name]?.commit === 'async';
+    // The command that has planned the change may have seen other releases.
+    return { ...group, commit: waits ? 'async' : commitByVoters(group) };
+  });
 }
 
 const isUnread = ({ storage, isCommitChosen }: GroupSpec): boolean =>
