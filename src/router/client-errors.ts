@@ -14,6 +14,13 @@ export const TERMINATED: FatalError = {
 
 export const CANCELED = { code: '57014', message: 'canceling statement due to user request' };
 
+/** The answer instead of a success that a crash or failover could take back. */
+export const unconfirmed = (): ClientError =>
+  new ClientError('08007', 'the statement may have been committed, but that is not confirmed', {
+    detail: 'The wait for the quorum has ended early, so a failover may lose its changes.',
+    hint: 'When the group is healthy, check whether the change is there before you repeat it.',
+  });
+
 /**
  * Whether a server process has ended because of SIGTERM, from a user or from a shutdown. After a
  * crash of the postmaster, the code is the same, but the routine is another one.

@@ -72,8 +72,8 @@ interface Used {
 const LINGER_MS = 2_000;
 const COMMIT_MS = 2_000;
 const CLOSING_MS = 10;
-/** The connections for logins, peers, the barrier, DDL and deadlocks. Each database adds one. */
-const OWN_CONNECTIONS = 5;
+/** The connections for logins, peers, the barrier, DDL, deadlocks and sequences. Each database adds one. */
+const OWN_CONNECTIONS = 6;
 /** With one connection, a session that waits for a lock would keep its holder out. */
 const FEWEST_CONNECTIONS = 2;
 const ANY_SERVER = { need: 'write', after: null, member: null } as const;
@@ -313,6 +313,7 @@ export class Coordinator implements Sessions {
       },
       rests: (node, backend) => nodes.get(node)?.rests(backend),
       release: (node, backend, usable) => nodes.get(node)?.release(backend, usable),
+      confirm: (node, backend, written) => nodes.get(node)?.confirm(backend, written),
       isUp: (node) => !isDown?.(node),
       isGtmRunning: () => this.#isGtmRunning(),
       isUserDefined: (name) => !this.#gtm.builtIn.has(name),

@@ -50,6 +50,7 @@ export const TOURS = [
   'src/router/sharing',
   'src/sharding/execute/meaning',
   'src/sharding/session/settings',
+  'src/sharding/commit/draws',
   'src/backup/take',
   'src/engine/fence',
   'src/wal/logger/logger',

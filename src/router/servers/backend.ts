@@ -86,7 +86,10 @@ const MOST_DISCARDED = 1024 * 1024;
 const UNKNOWN = Buffer.from('?');
 /** The encodings in which the byte of a backslash can be part of another character. */
 const HIDE_BACKSLASHES = /^(?:SJIS|SHIFT_JIS_2004|BIG5|GBK|GB18030|UHC|JOHAB)$/;
+/** The field of a notice that names the routine in which a commit waits for the quorum. */
+const ENDED_WAIT = Buffer.from('\0RSyncRepWaitForLSN\0');
 const code = (letter: string): number => letter.charCodeAt(0);
+const NOTICE = code('N');
 const [READY, ERROR, STATUS, PARSED, CLOSED, COPY_IN, COMPLETE, DATA, NOTIFICATION] = [
   code('Z'),
   code('E'),
@@ -152,6 +155,11 @@ export class Backend {
   failed = false;
   /** performance.now() when the server last reported a canceled statement. */
   canceledAt = -Infinity;
+  /**
+   * Whether a cancel request may have ended a commit's wait for the quorum, after which the server
+   * reports success. The session resets this flag.
+   */
+  mayLackQuorum = false;
   /** Roughly performance.now() when its session last rested. */
   restedAt = 0;
   /** If set, the connection keeps its place in the pool until then, even if it is closed. */
@@ -443,6 +451,9 @@ export class Backend {
     } else if (type === NOTIFICATION) {
       const pid = this.senders?.get(bytes.readInt32BE(from))?.senderPid ?? 0;
       if (pid !== 0) bytes.writeInt32BE(pid, from);
+    } else if (type === NOTICE) {
+      // The request may have come from elsewhere. Not every session gets this warning, though.
+      this.mayLackQuorum ||= bytes.subarray(from, end).includes(ENDED_WAIT);
     } else if (type === ERROR) {
       this.copiesIn = false;
       this.failed = true;
@@ -474,7 +485,7 @@ export class Backend {
   #readOwn(own: OwnRequest, type: number, message: Buffer): false {
     const payload = message.subarray(HEAD);
     own.hear(String.fromCharCode(type), message);
-    if (type === STATUS) this.#read(type, payload, 0, payload.length);
+    if (type === STATUS || type === NOTICE) this.#read(type, payload, 0, payload.length);
     if (type === ERROR) {
       own.error = this.#errorIn(payload);
       if (own.error.severity === 'FATAL') this.#close(own.error);

@@ -5,6 +5,7 @@ import type { ClientConnection } from '../../wire/client.ts';
 import { LateLogins } from '../../wire/late-logins.ts';
 import { Backend } from './backend.ts';
 import { BackendPool } from './backend-pool.ts';
+import { Durability } from './durability.ts';
 import { Probe } from './probe.ts';
 import type { Login, ServerAddress, ServersOptions, Target } from './servers.ts';
 
@@ -17,6 +18,7 @@ export interface Server {
   /** Those for superusers, while all of `pool` stay in use. */
   forAdmins: BackendPool;
   probe: Probe;
+  durability: Durability;
   /** Backend.senders of its connections. */
   senders: Map<number, Backend>;
   /**
@@ -54,6 +56,7 @@ export function newServer(
     probe: new Probe(
       async (signal, database) => new Backend(await connect(address, signal, database)),
     ),
+    durability: new Durability(async (signal) => new Backend(await connect(address, signal))),
     senders: new Map(),
     base: BigInt(restores) << 64n,
     position: 0n,
@@ -100,6 +103,7 @@ export const poolsOf = ({ pool, reserve, forAdmins }: Server): BackendPool[] => 
 /** The sessions learn at once that the server is lost. */
 export function disconnect(server: Server): void {
   for (const pool of poolsOf(server)) pool.close();
+  server.durability.disconnect();
 }
 
 /** Whether the replica has all WAL that the primary had at the poll before the last one. */

@@ -213,7 +213,10 @@ export class Servers {
         pool.sweep(now, this.#unusedMs, pool === this.#primary?.pool ? this.#attended : undefined);
       this.#reconnect();
       for (const server of this.#former)
-        if (poolsOf(server).every(({ size }) => size === 0)) this.#former.delete(server);
+        if (poolsOf(server).every(({ size }) => size === 0)) {
+          this.#former.delete(server);
+          server.durability.close();
+        }
     });
   }
 
@@ -578,6 +581,11 @@ export class Servers {
     else pool.release(backend, usable && !this.#former.has(server));
   }
 
+  /** Durability.confirm() on the server of a connection. */
+  confirm(backend: Backend, written: Lsn | null = null): Promise<void> | undefined {
+    return this.#serverOf.get(backend)!.durability.confirm(backend, written);
+  }
+
   /** A server that is shutting down accepts no login, although its old connections may still work. */
   async acceptsLogins(backend: Backend): Promise<boolean> {
     const { address } = this.#serverOf.get(backend)!;
@@ -687,6 +695,7 @@ export class Servers {
     this.#tenure.ending.abort();
     this.use({ primary: null, replicas: [] });
     for (const pool of this.#allPools()) pool.close();
+    for (const { durability } of this.#former) durability.close();
     await stopped;
   }
 

@@ -10,6 +10,7 @@ import { commandComplete } from '../../wire/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
 import { ALL_DEFINITIONS, CHANGED_DEFINITIONS } from '../catalog/extent.ts';
+import type { Effects } from '../plan/analysis.ts';
 import type { Context } from '../session/context.ts';
 import { Executor, type Engine, type Statement } from '../execute/executor.ts';
 import { isOldMap } from '../execute/old-map.ts';
@@ -125,6 +126,8 @@ class CitusExecutor extends Executor {
     if (!this.#gate.isOpen(nodes, transaction.has(GTM)))
       await transaction.connections.interrupts.during(this.#gate.pass(nodes));
     const writes = this.#mayWrite(request, statement);
+    if (writes && (statement.kind === 'execute' || statement.kind === 'refused'))
+      this.expectDraws(this.#drawsOfUnknown(request, statement), request);
     if (transaction.status !== 'I') {
       await this.prepareTransaction(false);
       if (view.readsConsistently && !this.#isConsistent && nodes.length > 0)
@@ -185,6 +188,13 @@ class CitusExecutor extends Executor {
       (statement.kind === 'gtm' ? statement.writes : !reads) ||
       functions.some((name) => routines.named(name).length > 0)
     );
+  }
+
+  /** Effects.draws of a statement that the analysis does not see through. */
+  #drawsOfUnknown({ text }: Request, { kind }: Statement): Effects['draws'] {
+    const { routines } = this.view.analyst.tables;
+    const isOpaque = kind === 'execute' || text.length > PARSED_BYTES || /^\s*do\b/i.test(text);
+    return isOpaque || routines.useSequences(traitsIn(text).functions) ? 'now' : 'default';
   }
 
   /**

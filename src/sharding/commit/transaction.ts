@@ -16,6 +16,7 @@ import { GTM, isConnectionLost, rolledBack, unknownIfLost } from '../nodes.ts';
 import type { Barrier } from './barrier.ts';
 import type { Commits, Progress, Reader } from './commits.ts';
 import { commitDecision, gidOf, type Decisions } from './decisions.ts';
+import { Draws } from './draws.ts';
 import { publishMoves, type Move } from './moves.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import type { OutputStyle } from '../execute/exact-text.ts';
@@ -53,6 +54,7 @@ const MAY_BE_DECIDED = /^(?:23505|57014)$/;
 export class Transaction {
   status: TransactionStatus = 'I';
   readonly connections: Connections;
+  readonly draws: Draws;
   /** The session's output settings if they lose information (exact-text.ts); otherwise null. */
   inexactStyle: OutputStyle | null = null;
   /** Whether the client has begun the transaction. Otherwise the coordinator has. */
@@ -113,6 +115,7 @@ export class Transaction {
     this.#commits = commits;
     this.#reader = { keys: ANY_KEYS, hasCommitted, pause: (ms) => this.pause(ms) };
     this.connections = connections;
+    this.draws = new Draws(connections);
     this.#nodes = connections.nodes;
     this.#interrupts = connections.interrupts;
     this.#barrier = barrier;
@@ -303,6 +306,7 @@ export class Transaction {
   async on(node: string, writes = false): Promise<Line> {
     const line = await this.reach(node);
     await this.#catchUpOn(line);
+    if (node === GTM) this.draws.use(line.backend);
     return this.status === 'I' ? line : this.#join(line, writes);
   }
 
@@ -428,6 +432,7 @@ export class Transaction {
     this.#writers.clear();
     this.#lockers.clear();
     this.#caughtUp = [];
+    this.draws.rolledBack();
     this.moves.length = 0;
     this.snapshotMap = null;
   }
@@ -508,6 +513,10 @@ export class Transaction {
       if (this.finish !== null) await this.finish();
       if (this.beforeMoves !== null) await this.beforeMoves();
       if (this.moves.length > 0) await publishMoves(this);
+      // Otherwise the gtm commits a decision before any datanode commits, which covers its sequences.
+      const hasGtm = this.#commits === null || writers.some(({ node }) => node === GTM);
+      const securing = only === undefined || hasGtm ? undefined : this.draws.secure();
+      if (securing !== undefined) await securing;
       await this.approve?.();
       this.#isCommitting = true;
       this.#interrupts.check();
@@ -523,8 +532,10 @@ export class Transaction {
         if (this.mayHoldAdvisoryLocks && writers.length === 1 && only.node !== GTM)
           writers.push(...(await this.#withAdvisoryLocks()));
       }
-      if (writers.length > 1) await this.#commitInTwoPhases(writers);
-      else if (only !== undefined)
+      if (writers.length > 1) {
+        await this.#commitInTwoPhases(writers);
+        this.draws.forget();
+      } else if (only !== undefined)
         await this.#barrier.run('commit', () => this.#commitOn(only.backend));
       // The nodes that have only been read keep their locks until the changes are visible.
       const readers = [...this.#joined].filter(({ backend }) => backend.status !== 'I');
@@ -541,6 +552,7 @@ export class Transaction {
       await this.rollback();
       throw error;
     }
+    this.draws.committed();
     this.#end();
   }
 

@@ -45,6 +45,7 @@ import { headingOf } from './planner.ts';
 import { beginIsolated } from '../commit/snapshot.ts';
 import { SqlText } from '../plan/sql-text.ts';
 import { moveAutomatically, tellOfMove } from './redistribute.ts';
+import { logSequences } from './unlogged-sequences.ts';
 import { noteReplacing } from './replacing.ts';
 import { runStatement } from './statement.ts';
 import type { DistributionClause } from '../plan/syntax.ts';
@@ -145,6 +146,7 @@ async function defineEverywhere(
   const { end, scope } = await defineOnGtm(gtm, sql, statement, clause, context);
   if (remote !== null) {
     noteReplacing(statement, context);
+    await logSequences(gtm, statement, sql);
     const lines = await onAll(database.datanodes.map((node) => transaction.on(node, writes)));
     if (kind === 'DoStmt')
       await onAll(

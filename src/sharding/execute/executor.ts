@@ -4,7 +4,7 @@ import { PARSED_BYTES, traitsOf } from '../../router/sql/statement.ts';
 import { traitsByWords, type Traits } from '../../router/sql/traits.ts';
 import { commandComplete, emptyQueryResponse, noticeResponse } from '../../wire/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
-import type { Analysis } from '../plan/analysis.ts';
+import type { Analysis, Effects } from '../plan/analysis.ts';
 import type { Tables } from '../catalog/tables.ts';
 import { Unread } from '../catalog/unread.ts';
 import { readLongInsert } from '../plan/long-insert.ts';
@@ -110,6 +110,7 @@ export abstract class Executor {
     if (analysis.kind === 'refused' && analysis.error instanceof Unread)
       return this.view.read(analysis.error).then(() => this.run(request));
     this.analysed(analysed, analysis);
+    if ('draws' in analysis) this.expectDraws(analysis.draws, request);
     if (request.messagesFor !== null && request.types.some(isUserType))
       request = await this.#withUserTypes(request);
     const traits = traitsFor(analysed, analysis);
@@ -171,6 +172,13 @@ export abstract class Executor {
 
   /** Called when the cached definitions have decided how a statement runs. */
   protected analysed(_text: string, _statement: Statement): void {}
+
+  protected expectDraws(draws: Effects['draws'], { maxRows }: Request): void {
+    const { transaction } = this.context;
+    if (draws === null || (draws === 'default' && !transaction.isExplicit)) return;
+    const goesOn = draws === 'cursor' || (draws === 'now' && maxRows > 0);
+    transaction.draws.expect(goesOn && transaction.status !== 'I');
+  }
 
   /** Called before a statement that is likely to leave something in the processes that run it. */
   protected leavesState(_statement: Statement): void {}

@@ -1,6 +1,8 @@
 /** Executes an INSERT that stores rows on several datanodes, or needs values from the gtm. */
 import type { ColumnRef, InsertStmt, List, Node, ResTarget, SelectStmt } from 'libpg-query';
 import { quoteIdent } from '../../engine/quote.ts';
+import { WRITTEN } from '../../router/servers/durability.ts';
+import { parseLsn } from '../../system/lsn.ts';
 import { commandComplete } from '../../wire/backend.ts';
 import { valueOf } from '../plan/analysis.ts';
 import { parseTag, runOn } from './answers.ts';
@@ -242,17 +244,20 @@ async function listedRows(
   });
   for (let from = 0; from < asked.length; from += ASKED_AT_ONCE) {
     const some = asked.slice(from, from + ASKED_AT_ONCE);
-    // A sequence value must be durable on the gtm before a datanode commits it. So either the gtm
-    // commits as a writer of the transaction, or the query runs outside it and commits at once.
     const { transaction } = context;
     const isWithin =
       transaction.has(GTM) || (transaction.onUse !== null && tables.routines.hasCode);
     const line = await (isWithin ? transaction.on(GTM, true) : transaction.reach(GTM));
     const query = `select ${some.map(({ expression }) => expression).join(', ')}`;
     if (dependsOnStyle(query, transaction)) return null;
-    const answers = await exactly(transaction, [line.backend], () => line.backend.run(query));
+    const draws = tables.routines.useSequences(callsIn(query));
+    // The expressions are evaluated from left to right.
+    const answers = await exactly(transaction, [line.backend], () =>
+      line.backend.run(draws ? `${query}, ${WRITTEN}` : query),
+    );
     // A set-returning function has made several rows out of one.
     if (answers.length !== 1) return null;
+    if (draws) transaction.draws.add(line.backend, parseLsn(answers[0]!.at(-1)!));
     for (const [i, { use }] of some.entries()) use(answers[0]![i] ?? null);
   }
   return { columns: columns.map(({ name }) => name), rows };

@@ -242,7 +242,10 @@ class PostgresExecutor extends Executor {
       analysis.time === null || transaction.status === 'I'
         ? request
         : { ...request, text: withTimesOf(context, request.text), messagesFor: null };
-    if (!analysis.runsCode) return this.onGtm(timed, analysis);
+    // The values are safe when the statement ends (draws.ts), so they need no commit in two phases.
+    const isReader = analysis.writes && analysis.onlyDraws && transaction.status !== 'I';
+    if (!analysis.runsCode)
+      return this.onGtm(timed, isReader ? { ...analysis, writes: false } : analysis);
     if (transaction.status === 'I' && commitsItself(request.text, this.view.analyst)) {
       if (analysis.takesAdvisoryLocks) transaction.mayHoldAdvisoryLocks = true;
       // What has committed can't begin again.
@@ -426,7 +429,9 @@ class PostgresExecutor extends Executor {
     const analysis = this.view.analyst.analyse(query);
     this.analysed(query, analysis);
     const written = params.length > 0 ? sql.list(at + 2) : [];
-    const { runsCode } = inspect(params, this.view.analyst);
+    const { runsCode, functions } = inspect(params, this.view.analyst);
+    if ('draws' in analysis) this.expectDraws(analysis.draws, request);
+    if (this.view.analyst.tables.routines.useSequences(functions)) transaction.draws.expect();
     const isLocal =
       analysis.kind === 'gtm' && analysis.time === null && !mentionsTime(request.text);
     if (isLocal && sql.word(0) !== 'create')

@@ -51,6 +51,11 @@ export interface Effects {
   runsCode: boolean;
   /** Whether its text calls now() or a relative, or else a default does. */
   time: 'text' | 'default' | null;
+  /**
+   * Whether it may draw values from sequences (commit/draws.ts). With `default` they go only into rows,
+   * whose commit makes them safe. With `cursor`, later statements draw them.
+   */
+  draws: 'now' | 'default' | 'cursor' | null;
   /** The policies that must not apply to it. */
   misleading?: readonly Misleading[];
 }
@@ -64,6 +69,8 @@ export type Analysis =
   | (Effects & {
       kind: 'gtm';
       writes: boolean;
+      /** Whether it writes only by nextval(), which no commit or rollback affects. */
+      onlyDraws: boolean;
       takesAdvisoryLocks: boolean;
       /** The name of the prepared statement that it deallocates, or `all`. */
       deallocates: string | null;
@@ -230,7 +237,7 @@ export class Analyst {
     if (SESSION.has(kind)) {
       const runsCode =
         kind === 'RefreshMatViewStmt' || (kind === 'FetchStmt' && this.tables.routines.hasCode);
-      return this.#onGtm(text, [], { runsCode, time: null });
+      return this.#onGtm(text, [], { runsCode, time: null, draws: null });
     }
     checkDefinition(statement, this);
     if (MAINTENANCE.has(kind) || isConcurrent(statement)) return { kind: 'maintain' };
@@ -251,7 +258,7 @@ export class Analyst {
     if (unknown !== undefined)
       throw new ClientError('42P01', `relation "${unknown.relname}" does not exist`);
     if (execute !== null) return { kind: 'execute', statement: execute };
-    const effects = effectsOf(statement, found);
+    const effects = effectsOf(statement, found, this.tables);
     const planned: Analysis = {
       kind: 'planned',
       ...effects,
@@ -261,6 +268,7 @@ export class Analyst {
     if ('CallStmt' in statement) {
       found.functions.push(lastName(statement.CallStmt.funccall?.funcname));
       this.tables.routines.check(found.functions);
+      if (this.tables.routines.useSequences(found.functions)) effects.draws = 'now';
     }
     if (kind === 'CopyStmt' || citusCallIn(statement) !== null) return planned;
     if (found.isLocal && !(effects.runsCode && isHeldCursor(statement))) {
@@ -271,7 +279,8 @@ export class Analyst {
       // Any other cursor runs when it is fetched from.
       const runsCode = (effects.runsCode || writesFromView) && kind !== 'DeclareCursorStmt';
       const time = effects.time === 'text' ? 'text' : null;
-      return this.#onGtm(text, found.functions, { runsCode, time }, found.targets.length > 0);
+      const writes = found.targets.length > 0;
+      return this.#onGtm(text, found.functions, { ...effects, runsCode, time }, writes);
     }
     return (QUERIES.has(kind) ? this.#query(statement, found, effects, keyOf) : null) ?? planned;
   }
@@ -282,6 +291,7 @@ export class Analyst {
       kind: 'gtm',
       ...effects,
       writes: writes || routines.writeOnGtm(functions),
+      onlyDraws: !writes && !routines.writeOnGtm(functions.filter((name) => name !== 'nextval')),
       takesAdvisoryLocks: routines.takeAdvisoryLocks(functions),
       deallocates: /deallocate|discard/i.test(text) ? traitsOf(text).deallocates : null,
     };
@@ -297,7 +307,7 @@ export class Analyst {
         'Send the statements of the code to the coordinator one by one.',
       );
     if (!DEFINES.test(text))
-      return this.#onGtm(text, callsIn(text), { runsCode: true, time: null }, true);
+      return this.#onGtm(text, callsIn(text), { runsCode: true, time: null, draws: 'now' }, true);
     if (/\b(?:insert\s+into|temp|temporary)\b/i.test(text))
       throw notSupported('DO cannot both execute DDL and store rows or temporary objects');
     return { kind: 'define' };
@@ -450,10 +460,30 @@ function defaultsOf(statement: Node, { columns }: Relation): string[] {
   );
 }
 
-function effectsOf(statement: Node, { runsCode, functions, targets }: Inspection): Effects {
+function drawsOf(statement: Node, found: Inspection, { routines }: Tables): Effects['draws'] {
+  const kind = kindOf(statement);
+  if (routines.useSequences(found.functions))
+    return kind === 'DeclareCursorStmt' ? 'cursor' : 'now';
+  const addsRows = kind !== 'UpdateStmt' && kind !== 'DeleteStmt';
+  const drawing = found.targets.filter((one) => {
+    if (one.kind === 'local') return addsRows || found.runsCode;
+    const defaults =
+      addsRows && kind !== 'InsertStmt'
+        ? one.columns.flatMap((column) => column.default ?? [])
+        : defaultsOf(statement, one);
+    return routines.useSequences(defaults.flatMap(callsIn));
+  });
+  // The commit of temporary rows flushes nothing.
+  if (drawing.some(({ schema }) => schema === 'pg_temp')) return 'now';
+  return drawing.length > 0 ? 'default' : null;
+}
+
+function effectsOf(statement: Node, found: Inspection, tables: Tables): Effects {
+  const { runsCode, functions, targets } = found;
   const hasDefault = targets.some((one) => defaultsOf(statement, one).some(mentionsTime));
   return {
     runsCode,
+    draws: drawsOf(statement, found, tables),
     time: hasDefault ? 'default' : functions.some(isTimeFunction) ? 'text' : null,
   };
 }

@@ -12,6 +12,7 @@ export interface Message {
 }
 
 const HEAD = 5;
+const COMPLETE = 'C'.charCodeAt(0);
 /** The socket is paused while more than this amount of input is waiting to be processed. */
 const HELD_BYTES = 1024 * 1024;
 /** The same for output. A client may send all its statements before it reads an answer. */
@@ -101,6 +102,15 @@ export class ClientStream {
     if (this.closed || bytes.length === 0) return true;
     if (this.#unsent.push(bytes) === 1) process.nextTick(() => this.flush());
     return !this.#socket.writableNeedDrain;
+  }
+
+  /** Sends the end of an answer, which may begin within a row, but not its CommandComplete. */
+  writeUncompleted(end: Buffer): void {
+    this.flush();
+    let at = this.#left;
+    while (at >= 0 && end.length - at >= HEAD && end[at] !== COMPLETE)
+      at += 1 + end.readUInt32BE(at + 1);
+    this.write(end.subarray(0, at));
   }
 
   /** Whether so much waits for the client that no further statement should begin. */

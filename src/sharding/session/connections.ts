@@ -18,6 +18,7 @@ import { StateTracker } from '../../router/session/state-tracker.ts';
 import { FATAL_CODES, stateLost } from '../../router/session/backend-lease.ts';
 import type { Effects } from '../../router/sql/stored-code.ts';
 import { FUNCTION_CALL, type Traits } from '../../router/sql/traits.ts';
+import type { Lsn } from '../../system/lsn.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { MAP_SETTING } from '../catalog/datanode.sql.ts';
 import { marking } from '../commit/deadlocks.ts';
@@ -38,6 +39,8 @@ export interface Nodes {
   /** The session is outside a transaction: others may take the connection. */
   rests(node: string, backend: Backend): void;
   release(node: string, backend: Backend, usable: boolean): void;
+  /** As in Durability. */
+  confirm(node: string, backend: Backend, written: Lsn | null): Promise<void> | undefined;
   /** Whether the node has a primary. */
   isUp(node: string): boolean;
   isGtmRunning(): Promise<boolean>;

@@ -177,6 +177,7 @@ export class ExtendedProtocol {
         bytes: Buffer.concat([close('P', portal), SYNC]),
         dues: ['close', 'sync'],
       });
+    if (one.type === 'E' && node === GTM) transaction.draws.use(line.backend);
     const payload =
       one.type === 'D'
         ? Buffer.from(`P${portal}\0`)

@@ -8,6 +8,7 @@ import {
   CANCELED,
   serverErrorOf,
   TERMINATED,
+  unconfirmed,
   type FatalError,
 } from '../../router/client-errors.ts';
 import type { ClientSession } from '../../router/listener.ts';
@@ -351,7 +352,10 @@ export class Session implements ClientSession, Waiting {
           client.write(end);
           end = await (type === 'Q' ? this.#simple(payload) : this.#functionCall(next));
         }
-        if (endsRequest && this.#transaction.isImplicit) await this.#transaction.commit();
+        if (endsRequest && this.#transaction.isImplicit) {
+          await this.#transaction.commit();
+          await this.#secure(end);
+        }
       } catch (error) {
         end = errorResponse(await this.#failed(this.#executor.explain(error)));
         hasFailed = true;
@@ -398,6 +402,8 @@ export class Session implements ClientSession, Waiting {
       this.#beginStatement();
       if (statements.length > 1) await this.#beginImplicitly();
       end = await this.#executor.run(simpleRequest(statement));
+      const securing = this.#secure(end);
+      if (securing !== undefined) await securing;
     }
     return end;
   }
@@ -418,8 +424,19 @@ export class Session implements ClientSession, Waiting {
       if (step.at(-1)!.type === 'E' && (executions > 1 || !isComplete || at <= lastToFail))
         await this.#beginImplicitly();
       end = await this.#protocol.answer(step);
+      const securing = this.#secure(end);
+      if (securing !== undefined) await securing;
     }
     return end;
+  }
+
+  /** To be called before the client gets `end`, and so learns that its statement has succeeded. */
+  #secure(end: Buffer): Promise<void> | undefined {
+    const transaction = this.#transaction;
+    return transaction.draws.secure()?.catch((error: unknown) => {
+      this.#client.writeUncompleted(end);
+      throw transaction.status === 'I' ? unconfirmed() : error;
+    });
   }
 
   /** PostgreSQL executes all statements of one request in one transaction. */
@@ -475,6 +492,7 @@ export class Session implements ClientSession, Waiting {
   async #failed(error: unknown): Promise<ServerError> {
     const transaction = this.#transaction;
     const { status } = transaction;
+    transaction.draws.forget();
     await this.#interrupts.shield();
     await this.#connections.pending;
     if (transaction.isImplicit) await transaction.rollback();
