@@ -14,9 +14,12 @@ export const TERMINATED: FatalError = {
 
 export const CANCELED = { code: '57014', message: 'canceling statement due to user request' };
 
+/** SQLSTATE transaction_resolution_unknown. */
+export const UNCONFIRMED = '08007';
+
 /** The answer instead of a success that a crash or failover could take back. */
 export const unconfirmed = (): ClientError =>
-  new ClientError('08007', 'the statement may have been committed, but that is not confirmed', {
+  new ClientError(UNCONFIRMED, 'the statement may have been committed, but that is not confirmed', {
     detail: 'The wait for the quorum has ended early, so a failover may lose its changes.',
     hint: 'When the group is healthy, check whether the change is there before you repeat it.',
   });

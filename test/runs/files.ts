@@ -48,6 +48,7 @@ export const TOURS = [
   'src/router/full-server',
   'src/router/split',
   'src/router/sharing',
+  'src/router/session/canceled-commits',
   'src/sharding/execute/meaning',
   'src/sharding/session/settings',
   'src/sharding/commit/draws',

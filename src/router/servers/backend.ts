@@ -31,6 +31,12 @@ export interface BackendUser {
   answered(): void;
   /** If present, it matches the answers to the client's messages, and expect() is not used. */
   readonly conversation?: Conversation;
+  /**
+   * Is asked about CommandComplete and ReadyForQuery while Backend.mayLackQuorum is set. If it returns
+   * true, nothing more is read until proceed() is called.
+   * @param text the command tag, or the transaction status
+   */
+  withholds?(type: string, text: string): boolean;
   /** Answers have arrived, but answered() is not due. */
   progressed?(): void;
   /** Called about twice a second, once the session has rested. */
@@ -177,6 +183,10 @@ export class Backend {
   readonly #due: Due[] = [];
   /** The beginning of a message that has not arrived completely. */
   #held: Buffer | null = null;
+  /** Whether #held begins with a message that the user withholds. */
+  #isWithheld = false;
+  /** The error that the user gets instead of the server's when the connection ends. */
+  #cause: ServerError | null = null;
   /** How many bytes of a message that is being passed on are still to come. */
   #left = 0;
   #reported: string | null = null;
@@ -359,6 +369,25 @@ export class Backend {
     count(Promise.all(running.map((backend) => backend.abandon(hangsUp))));
   }
 
+  /** The message that the user withholds, and what has arrived after it. */
+  get withheld(): Buffer {
+    return this.#held!;
+  }
+
+  /** Goes on reading, with `answers` in the place of `withheld`. */
+  proceed(answers: Buffer): void {
+    this.#isWithheld = false;
+    this.#held = null;
+    this.resume();
+    this.#receive(answers);
+  }
+
+  /** Abandons the connection. Its user gets this error for all that is unanswered. */
+  giveUp(cause: ServerError): void {
+    this.#cause = cause;
+    this.standFor([this], false);
+  }
+
   /** Makes the connection outlast as long a silence as the server's end of it does. */
   keepAlive(): void {
     keepAlive(this.#socket);
@@ -370,6 +399,10 @@ export class Backend {
       return;
     }
     const bytes = this.#held === null ? chunk : Buffer.concat([this.#held, chunk]);
+    if (this.#isWithheld) {
+      this.#held = bytes;
+      return this.pause();
+    }
     this.#held = null;
     let at = Math.min(this.#left, bytes.length);
     this.#left -= at;
@@ -395,6 +428,11 @@ export class Backend {
         // Forward the earlier messages now: after a fatal error, the session sends its own error.
         this.#reply(bytes.subarray(from, at));
         from = at;
+      }
+      if (this.mayLackQuorum && own === null && (type === COMPLETE || type === READY)) {
+        const text = bytes.toString('latin1', at + HEAD, type === READY ? end : end - 1);
+        this.#isWithheld = this.user?.withholds?.(String.fromCharCode(type), text) === true;
+        if (this.#isWithheld) break;
       }
       if (own !== null && type === DATA) end = endOfData(bytes, end);
       const isForClient =
@@ -516,7 +554,7 @@ export class Backend {
     const { user } = this;
     this.user = null;
     const unanswered = this.#due.filter((due) => due === 'query' || due === 'sync').length;
-    user?.lost({ error, unanswered, partly: this.#left > 0 });
+    user?.lost({ error: this.#cause ?? error, unanswered, partly: this.#left > 0 });
     for (const due of this.#due)
       if (typeof due === 'object' && 'hear' in due) due.reject(connectionLost());
     for (const listener of this.#onClosed) listener();

@@ -7,6 +7,7 @@
  */
 import { PgorbitError } from '../../system/errors.ts';
 import { parseLsn, type Lsn } from '../../system/lsn.ts';
+import { withTimeout } from '../../system/wait.ts';
 import type { Backend } from './backend.ts';
 
 /** The end of the WAL that exists. A query can return it together with what it has written. */
@@ -27,6 +28,7 @@ const PROCESSES = 'select pid from pg_stat_get_activity(null)';
 /** A commit waits only if its transaction has written WAL. */
 const COMMIT = "begin read write; select from pg_logical_emit_message(true, 'pgorbit', ''); commit";
 const CONNECT_MS = 5_000;
+const CANCELED_MS = 2_000;
 
 /** One connection, and so one run of the server. */
 interface Witness {
@@ -38,6 +40,13 @@ interface Witness {
 }
 
 const stopped = (): PgorbitError => new PgorbitError('host-unreachable', 'the server has stopped');
+
+/** Whether a confirmation succeeds soon. The client has asked for the end of its statement. */
+export const afterCancel = (confirming: Promise<void> | undefined): Promise<boolean> =>
+  withTimeout(Promise.resolve(confirming), CANCELED_MS, 'the quorum does not answer').then(
+    () => true,
+    () => false,
+  );
 
 export class Durability {
   readonly #connect: (signal: AbortSignal) => Promise<Backend>;

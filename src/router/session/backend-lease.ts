@@ -8,6 +8,7 @@ import { ClientError } from '../../wire/server.ts';
 import { CANCELED, isTermination } from '../client-errors.ts';
 import type { Backend, BackendUser } from '../servers/backend.ts';
 import type { Backends } from './backends.ts';
+import { CanceledCommits } from './canceled-commits.ts';
 import type { Conversation } from './conversation.ts';
 import type { Route } from './route.ts';
 import { restoreState } from './session-state.ts';
@@ -39,14 +40,13 @@ export class BackendLease {
   /** Backend.hasNonstandardBackslash under the session's settings. */
   hasNonstandardBackslash: boolean;
   readonly tracker = new StateTracker();
+  readonly cancels: CanceledCommits;
   readonly #holder: LeaseHolder;
   readonly #backends: Backends;
   /** The server parameters last reported to the client, in the form of Backend.reported. */
   #reported: string;
   /** Ends the wait for a server connection. */
   #wait: { giveUp: (reason: Error) => void } | null = null;
-  /** Cancel requests on their way to the server. They must not reach another session's statement. */
-  #cancels = 0;
   /** Whether somebody has terminated the last server process. */
   #wasTerminated = false;
   /** The number of the next request at the last call of mayBeIdle(). */
@@ -56,6 +56,7 @@ export class BackendLease {
   constructor(holder: LeaseHolder, backends: Backends, backend: Backend) {
     this.#holder = holder;
     this.#backends = backends;
+    this.cancels = new CanceledCommits(holder.conversation, backends);
     this.#reported = backend.reported;
     this.hasNonstandardBackslash = backend.hasNonstandardBackslash;
     if (backend.closed) return;
@@ -91,7 +92,7 @@ export class BackendLease {
   offer(backend: Backend): void {
     const { tracker } = this;
     tracker.transactionEnded();
-    if (tracker.reading !== null || this.#cancels > 0) return;
+    if (tracker.reading !== null || this.cancels.sending > 0) return;
     if (tracker.stale === 'yes') void tracker.read(backend).then(() => this.#holder.answered());
     else this.#backends.rests(backend);
   }
@@ -114,11 +115,9 @@ export class BackendLease {
     const { backend } = this;
     const { conversation } = this.#holder;
     if (backend === null || (!conversation.isBusy && !conversation.isUnsynced)) return;
-    this.#cancels += 1;
     try {
-      await backend.connection.cancel();
+      await this.cancels.cancel(backend);
     } finally {
-      this.#cancels -= 1;
       if (this.backend?.isAnswered === true) this.#holder.answered();
     }
   }
@@ -132,7 +131,7 @@ export class BackendLease {
     if (backend === null) return false;
     const isFree = (): boolean => this.#isFree(backend) && (inBlock || this.rests);
     while (!tracker.isCurrent && isFree()) await tracker.update(backend, isFree);
-    if (!isFree() || tracker.state.tie !== null || this.#cancels > 0) return false;
+    if (!isFree() || tracker.state.tie !== null || this.cancels.sending > 0) return false;
     this.backend = backend.user = null;
     backend.state = tracker.state;
     this.#backends.release(backend, true);
@@ -167,7 +166,7 @@ export class BackendLease {
     backend.user = null;
     if (this.#holder.conversation.isBusy) backend.standFor([backend], hangsUp);
     const release = (isUsable: boolean): void => this.#backends.release(backend, isUsable);
-    const isUsable = rests && this.#cancels === 0 && this.tracker.leave(backend);
+    const isUsable = rests && this.cancels.sending === 0 && this.tracker.leave(backend);
     if (typeof isUsable === 'boolean') release(isUsable);
     else void isUsable.then(release);
   }

@@ -29,6 +29,8 @@ export interface Backends {
   release(backend: Backend, usable: boolean): void;
   /** Whether the server of a lost connection goes on running. */
   isRunning(backend: Backend): Promise<boolean>;
+  /** As in Durability. */
+  confirm(backend: Backend): Promise<void> | undefined;
   /** Runs the router's own queries on some other connection of the session's user. */
   borrow(need: Need): Run;
   /** False on a standby site, and while the primary is stopped on purpose or given up. */

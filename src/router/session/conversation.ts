@@ -231,6 +231,22 @@ export class Conversation {
   // ------------------------------------------------------------------ answers of the server
 
   /**
+   * Whether the next answer may tell the client that something is committed.
+   * @param text the tag of CommandComplete, or the status of ReadyForQuery
+   * @param isSettled whether the last statement has left nothing to commit
+   */
+  mayReportCommit(type: string, text: string, isSettled: boolean): boolean {
+    const sent = this.#first;
+    if (sent === null || this.#failure !== null) return false;
+    if (type === 'Z')
+      return text === 'I' && (sent.kind === 'query' ? !isSettled : this.#phase === 'implicit');
+    if (/^(?:COMMIT|PREPARE TRANSACTION)/.test(text)) return true;
+    if (isBlock(this.#phase) || /^(?:BEGIN|START TRANSACTION|ROLLBACK)$/.test(text)) return false;
+    // A simple query commits before it completes its last statement.
+    return sent.kind === 'query' ? sent.done >= sent.steps.length - 1 : sent.steps[0] === 'other';
+  }
+
+  /**
    * Takes note of a message whose payload lies between `from` and `end`. It need not see data.
    * @returns whether the message is for the client, or what the client gets instead
    */

@@ -18,6 +18,7 @@ import {
   isTermination,
   serverErrorOf,
   TERMINATED,
+  UNCONFIRMED,
   type FatalError,
 } from '../client-errors.ts';
 import { ClusterStatements } from './cluster-statement.ts';
@@ -197,6 +198,10 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     return bytes.length === 0 || this.#write(bytes);
   }
 
+  withholds(type: string, text: string): boolean {
+    return this.#lease.cancels.withholds(this.backend!, type, text);
+  }
+
   drained(): void {
     if (this.#client.isPaused()) this.#client.resume();
   }
@@ -238,6 +243,7 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     // The answer with the session's state may have arrived together with the server's end.
     const read = this.#lease.tracker.decisiveRead;
     if (read !== null) return void read.then(() => this.lost({ error, partly }));
+    if (error?.code === UNCONFIRMED) return this.#lose(error, partly, error);
     // The shutdown of a replica looks like pg_terminate_backend(), whose read is not to be repeated.
     const attempt = this.#attempt;
     if (attempt === null || !isTermination(error)) return this.#lose(error, partly);

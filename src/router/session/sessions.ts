@@ -72,6 +72,7 @@ export class RouterSessions implements Sessions {
       rests: (backend) => servers.rests(backend),
       release: (backend, usable) => servers.release(backend, usable),
       isRunning: (backend) => servers.acceptsLogins(backend),
+      confirm: (backend) => servers.confirm(backend),
       borrow: (need) => async (sql) => {
         const backend = await servers.acquire(login, { ...ANY_STATE, need });
         return backend.runPlainly(sql).finally(() => servers.release(backend, true));

@@ -57,6 +57,7 @@ function wordFor(type: string, payload: Buffer): string | null {
 export class RawSession {
   /** The values that the server has reported. */
   readonly parameters: Map<string, string>;
+  readonly cancel: () => Promise<void>;
   readonly #socket: Socket;
   readonly #words: string[] = [];
   #wake = (): void => undefined;
@@ -64,6 +65,7 @@ export class RawSession {
   private constructor(connection: ClientConnection, showsNotices: boolean) {
     const { socket } = connection.detach();
     this.parameters = connection.parameters;
+    this.cancel = () => connection.cancel();
     this.#socket = socket;
     let bytes = Buffer.alloc(0);
     socket.on('error', () => undefined).on('close', () => this.#wake());

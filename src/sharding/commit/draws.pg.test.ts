@@ -140,6 +140,17 @@ describeEngines(suiteVersions(18), (engine, version) => {
     expect(await ends[1]).toBe('40001');
   });
 
+  it('answers 08007 if a cancel ends the wait of a commit that the gtm makes by itself', async () => {
+    const client = await session();
+    await client.query("set client_min_messages = 'error'");
+    await loseQuorum();
+    const end = failure(client.query("select pg_logical_emit_message(true, 'test', '')"));
+    await gtm.until(WAITING, '1');
+    await cancel(client);
+    expect(await end).toBe('08007');
+    expect(await value(client, 'select 1')).toBe(1);
+  });
+
   if (engine === 'citus') return;
 
   it('commits on the gtm only for the records of the sequence', async () => {

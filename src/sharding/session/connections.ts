@@ -8,9 +8,11 @@ import {
   isTermination,
   serverErrorOf,
   TERMINATED,
+  unconfirmed,
   type FatalError,
 } from '../../router/client-errors.ts';
 import type { Backend, Loss } from '../../router/servers/backend.ts';
+import { afterCancel } from '../../router/servers/durability.ts';
 import type { AcquireOptions } from '../../router/servers/servers.ts';
 import type { Meter } from '../../router/session/meter.ts';
 import { NO_STATE, restoreState, type SessionState } from '../../router/session/session-state.ts';
@@ -314,6 +316,25 @@ export class Connections implements LineHolder {
     for (const { backend } of this.lines) backend.retired = true;
     tracker.needsNewProcess = true;
     return true;
+  }
+
+  /**
+   * Waits for the quorum of each node on which a cancel request may have met a commit.
+   * @throws ClientError 08007
+   */
+  confirmCanceled(): Promise<void> | undefined {
+    let confirming: Promise<boolean>[] | undefined;
+    for (const { node, backend } of this.#lines.values()) {
+      if (backend.mayLackQuorum && backend.status === 'I')
+        (confirming ??= []).push(afterCancel(this.nodes.confirm(node, backend, null)));
+      backend.mayLackQuorum = false;
+    }
+    return (
+      confirming &&
+      Promise.all(confirming).then((confirmed) => {
+        if (confirmed.includes(false)) throw unconfirmed();
+      })
+    );
   }
 
   /** Restarts the gtm's timers for idle sessions. Unlike a query, Sync takes no snapshot. */

@@ -41,6 +41,7 @@ export class Interrupts {
     const hasEffect = ({ canceledAt }: Backend): boolean => canceledAt > began;
     const cancel = (candidates: Backend[]): Promise<unknown> => {
       const busy = candidates.filter((one) => !one.isAnswered && !one.closed && !hasEffect(one));
+      for (const backend of busy) backend.mayLackQuorum = true;
       const sent = Promise.allSettled(busy.map(({ connection }) => connection.cancel()));
       this.#sending.add(sent);
       // After the first error, further steps can only be those that clean up.

@@ -433,7 +433,10 @@ export class Session implements ClientSession, Waiting {
   /** To be called before the client gets `end`, and so learns that its statement has succeeded. */
   #secure(end: Buffer): Promise<void> | undefined {
     const transaction = this.#transaction;
-    return transaction.draws.secure()?.catch((error: unknown) => {
+    const securing =
+      this.#connections.confirmCanceled()?.then(() => transaction.draws.secure()) ??
+      transaction.draws.secure();
+    return securing?.catch((error: unknown) => {
       this.#client.writeUncompleted(end);
       throw transaction.status === 'I' ? unconfirmed() : error;
     });
@@ -456,7 +459,9 @@ export class Session implements ClientSession, Waiting {
     this.#connections.note(FUNCTION_CALL);
     await this.#executor.prepareTransaction(true);
     const line = await this.#transaction.on(GTM, true);
-    return line.pass({ bytes: encode(call), dues: ['query'] });
+    const end = await line.pass({ bytes: encode(call), dues: ['query'] });
+    await this.#secure(end);
+    return end;
   }
 
   /** Forwards the client's COPY data to a server. */
@@ -495,6 +500,7 @@ export class Session implements ClientSession, Waiting {
     transaction.draws.forget();
     await this.#interrupts.shield();
     await this.#connections.pending;
+    for (const backend of this.backends) backend.mayLackQuorum = false;
     if (transaction.isImplicit) await transaction.rollback();
     else if (status !== 'I') await transaction.fail();
     if (error instanceof Lost) {
