@@ -45,6 +45,44 @@ describe('PostgreSQL 19', () => {
     await expect.poll(rewinds, { timeout: 60_000 }).toBeGreaterThan(before);
     await cluster.waitHealthy();
     await expect.poll(() => askMember(cluster, 'table later', 'n1')).toBe('7');
+  });
+
+  test('under the default wal_level, a logical slot waits for the quorum and survives a failover', async () => {
+    const ask = (sql: string, member?: string) => askMember(cluster, sql, member);
+    const changes = (how: 'peek' | 'get') =>
+      ask(`set statement_timeout = '5s';
+        select count(*) from pg_logical_slot_${how}_changes('feed', null, null) where data ~ ':777'`);
+    expect(await ask('show sync_replication_slots', 'n1')).toBe('off');
+    await ask(
+      "select pg_create_logical_replication_slot('feed', 'test_decoding', false, false, true)",
+    );
+    const copies = async () => {
+      await ask('select pg_log_standby_snapshot()');
+      await changes('get').catch(String);
+      return ask('select count(*) from pg_replication_slots where synced and not temporary', 'n1');
+    };
+    await expect.poll(copies, { timeout: 60_000 }).toBe('1');
+
+    await cluster.must('stop', 'n1');
+    await cluster.must('stop', 'n3', '--force');
+    await ask('set synchronous_commit = local; insert into later values (777)');
+    await expect(changes('peek')).rejects.toThrow('statement timeout');
+    await cluster.must('start', 'n1');
+    await cluster.must('start', 'n3');
+    await cluster.waitHealthy();
+    await expect.poll(() => ask('select max(id) from later', 'n1')).toBe('777');
+
+    await cluster.must('promote', 'n1', '--force');
+    await cluster.waitHealthy();
+    await expect.poll(() => changes('peek').catch(String)).toBe('1');
+
+    await cluster.must('set', 'wal_level=logical');
+    await cluster.must('set', 'wal_level=replica');
+    await cluster.waitHealthy();
+    await expect.poll(() => changes('peek').catch(String)).toBe('1');
+    await ask("select pg_drop_replication_slot('feed')");
+    for (const member of ['n1', 'n2'])
+      await expect.poll(() => ask('show sync_replication_slots', member)).toBe('off');
     await cluster.must('destroy', '--yes');
   });
 

@@ -10,7 +10,7 @@ import { PgorbitError } from '../../system/errors.ts';
 /** The numbers of objects that a server must restore from disk when it starts. */
 export interface StartNeeds {
   preparedTransactions: number;
-  /** All replication slots, and the logical ones among them. */
+  /** All replication slots, and those that need `wal_level = logical`, as none does from PostgreSQL 19 on. */
   slots: number;
   logicalSlots: number;
 }
@@ -18,7 +18,8 @@ export interface StartNeeds {
 export async function startNeeds(sql: Pick<Sql, 'query'>): Promise<StartNeeds> {
   const [row] = await sql.query<StartNeeds>(
     `select (select count(*)::int from pg_prepared_xacts) as "preparedTransactions",
-      count(*)::int as slots, (count(*) filter (where slot_type = 'logical'))::int as "logicalSlots"
+      count(*)::int as slots,
+      (count(*) filter (where slot_type = 'logical' and current_setting('server_version_num')::int < 190000))::int as "logicalSlots"
      from pg_replication_slots where not temporary`,
   );
   return row!;

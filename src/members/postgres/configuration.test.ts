@@ -110,6 +110,14 @@ describe('configurationOf', () => {
     expect(setting('synchronized_standby_slots', { ...logical, goal: primary })).toBe('pgorbit_n2');
   });
 
+  it('keeps logical slots under the default level from PostgreSQL 19 on', () => {
+    const major = 19;
+    expect(setting('synchronized_standby_slots', { major, goal: primary })).toBe('pgorbit_n2');
+    expect(setting('primary_conninfo', { major })).toContain("dbname='postgres'");
+    expect(setting('sync_replication_slots', { major })).toBeNull();
+    expect(setting('sync_replication_slots', { major, runsLogical: true })).toBe('on');
+  });
+
   it('synchronizes no slots until the server has been restarted with that level', () => {
     for (const settings of [{ wal_level: 'logical' }, { sync_replication_slots: 'on' }])
       expect(setting('sync_replication_slots', { settings, major: 17 })).toBeNull();

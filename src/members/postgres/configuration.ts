@@ -46,7 +46,7 @@ export interface ConfigurationInput {
   restoreCommand: string;
   /** Whether commits in this group wait for a majority of the voters. */
   quorum: boolean;
-  /** Whether the server runs, and was started with `wal_level = logical`. */
+  /** Whether the server runs, and its effective WAL level is `logical`. */
   runsLogical: boolean;
   /** The slots for which logical consumers wait (awaited-slots.ts). */
   awaitedSlots: readonly string[];
@@ -146,6 +146,7 @@ export function configurationOf(input: ConfigurationInput): string {
   const user = { ...input.settings };
   // With a lower level, this setting makes the postmaster of a standby exit in early releases of 17.
   // The manifest's level does not count: it needs a restart, and ALTER SYSTEM may override it.
+  // PostgreSQL 19 would log a complaint again and again while the primary has no logical slot.
   if (!input.runsLogical)
     for (const settings of [own, user]) delete settings['sync_replication_slots'];
   if (goal.kind !== 'primary' && names !== undefined) {
@@ -167,10 +168,12 @@ export function configurationOf(input: ConfigurationInput): string {
 
 /**
  * Whether logical slots with `failover = true` are copied to the standbys ("Logical Replication
- * Failover"). This requires PostgreSQL 17 or later, and `wal_level = logical` in the manifest.
+ * Failover"). PostgreSQL 17 and 18 need `wal_level = logical` in the manifest. From 19 on, the first
+ * logical slot raises the level, so its consumer has to find everything in place.
  */
 export const keepsLogicalSlots = (input: Pick<ConfigurationInput, 'major' | 'settings'>): boolean =>
-  input.major >= 17 && input.settings['wal_level']?.toLowerCase() === 'logical';
+  input.major >= 19 ||
+  (input.major >= 17 && input.settings['wal_level']?.toLowerCase() === 'logical');
 
 /**
  * The libpq parameters for TLS. libpq checks the server's certificate, and the host name in it,

@@ -57,7 +57,7 @@ export class Configurator {
   #credentials: object | null = null;
   /** The postmaster for which allowTablespaces() has succeeded. */
   #tablespacesFor: object | null = null;
-  /** Whether the running server has `wal_level = logical`. This outlasts a failed observation. */
+  /** Whether the server's effective WAL level is `logical`. This outlasts a failed observation. */
   #runsLogical = false;
   #fitted: Fitted | undefined;
   /** The last results of #render(). */
@@ -239,7 +239,9 @@ export class Configurator {
     });
     const home = this.#reached;
     const awaited = awaitedSlots(orders, goal, member.observation);
-    const logical = (this.#runsLogical ||= member.observation?.walLevel === 'logical');
+    const level = member.observation?.walLevel;
+    if (level !== undefined) this.#runsLogical = level === 'logical';
+    const logical = this.#runsLogical;
     this.#fitted =
       orders.sizing &&
       fitWalLimits(orders.sizing, spec, {

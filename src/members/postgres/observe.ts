@@ -50,6 +50,7 @@ export interface Observation {
   /** The slot that retains the most, also if it is not pgorbit's. */
   walHolder?: { slot: string; bytes: number } | null;
   slots: string[];
+  /** From PostgreSQL 19 on, this is also `logical` while the primary has a logical slot. */
   walLevel?: string;
   logicalSlots: LogicalSlot[];
   userSlots?: UserSlot[];
@@ -141,7 +142,7 @@ select r.recovery as "inRecovery",
        and case when r.recovery then coalesce((to_jsonb(s) ->> 'synced')::bool, false) else not temporary end) as "logicalSlots",
   array(select active_pid from pg_replication_slots where slot_type = 'logical' and active_pid is not null) as consumers,
   (select coalesce(json_object_agg(pid, application_name), '{}') from pg_stat_replication) as senders,
-  current_setting('wal_level') as "walLevel",
+  coalesce(current_setting('effective_wal_level', true), current_setting('wal_level')) as "walLevel",
   pg_conf_load_time()::text as "loadedAt",
   json_build_object('startedAt', pg_postmaster_start_time(), 'replayedAt', case when r.recovery then pg_last_xact_replay_timestamp() end) as times,
   case when r.recovery then pg_get_wal_replay_pause_state() <> 'not paused' else false end as "replayPaused",

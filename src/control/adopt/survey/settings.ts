@@ -75,7 +75,7 @@ const LEFT: readonly [names: RegExp, why: string][] = [
     'a failover must notice a dead connection soon',
   ],
   [/^default_transaction_read_only$/, 'the new primary is there to accept writes'],
-  [/^sync_replication_slots$/, 'pgorbit sets it if wal_level is logical'],
+  [/^sync_replication_slots$/, 'pgorbit sets it if logical slots are possible'],
 ];
 const FOR_CLIENT_CERTIFICATES = /^ssl_(ca_file|crl_file|crl_dir)$/;
 
