@@ -120,7 +120,11 @@ export function manifestOf({ topology, version, addresses, volume }: ManifestInp
     '    stall_timeout: 4s',
     ...(topology.wal ? [`    wal: ${WAL_AT}`] : []),
     ...(topology.router ? ['    router: true'] : []),
-    ...(topology.pgbouncer ? ['    pgbouncer: true'] : []),
+    ...(topology.pgbouncer
+      ? [
+          '    pgbouncer: { mode: transaction, cves: { CVE-2026-107350: accepted, CVE-2026-145683: accepted } }',
+        ]
+      : []),
     // Small values, since the hosts have small disks.
     '    settings: { shared_buffers: 16MB, max_wal_size: 96MB, min_wal_size: 32MB, wal_keep_size: 32MB, log_connections: off }',
     ...(topology.roles.includes('logger')

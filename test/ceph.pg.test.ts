@@ -21,6 +21,7 @@ import { signal } from './support/host.ts';
 import { loseAll } from './support/lose-all.ts';
 import { OLD_BIN, UPGRADE } from './support/major-upgrade.ts';
 import { queryAt } from './support/old-servers.ts';
+import { ANY_VERSION } from './support/pgbouncer.ts';
 import { mustRun, runProgram } from './support/program.ts';
 import { upInVain } from './support/up-in-vain.ts';
 import { healthy, WAIT } from './tours/tour.ts';
@@ -338,7 +339,7 @@ describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000
       replicas: 1,
       more: [
         `archive: { to: ${join(folder, 'backups')} }`,
-        `pgbouncer: { port: ${firstPort + 35} }`,
+        `pgbouncer: { port: ${firstPort + 35}, ${ANY_VERSION} }`,
       ],
     }));
     await cluster.must('backup');

@@ -18,6 +18,7 @@ import type { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf, type Target } from './support/connect.ts';
 import { signal } from './support/host.ts';
 import { OLD_BIN } from './support/old-servers.ts';
+import { ANY_VERSION } from './support/pgbouncer.ts';
 import { ask } from './support/first-value.ts';
 import { Tour, WAIT } from './tours/tour.ts';
 
@@ -34,7 +35,7 @@ hosts: { h1: { address: 127.0.88.1, port: ${cluster.firstPort} } }
 groups:
   main:
     storage: local
-    pgbouncer: { port: ${cluster.firstPort + 2}, connections: 8, wait: 120500ms }
+    pgbouncer: { port: ${cluster.firstPort + 2}, connections: 8, wait: 120500ms, mode: transaction, ${ANY_VERSION} }
     ${more}
     members: { n1: { host: h1, role: primary, port: ${cluster.firstPort + 1} } }
 `;
@@ -301,28 +302,4 @@ step('a PgBouncer of which no supervisor has a note is replaced', async () => {
   signal([supervisor], 'SIGKILL');
   await expect.poll(() => isAlive(process!), WAIT).toBe(false);
   await addRole('after the stray');
-});
-
-step(
-  "a dropped role's client is disconnected if the server would trust it as the next one",
-  async () => {
-    await cluster.up(manifest('pg_hba: [local all trusted trust, host all trusted all trust]'));
-    await addRole('trusted');
-    const former = await connectTo(pooled('trusted'));
-    await former.query('select');
-    await run("drop role trusted; create role trusted login superuser password 'new'");
-    await expect.poll(() => who('trusted', { password: 'new' }), WAIT).toBe('trusted');
-    await expect(former.query('select')).rejects.toThrow(/not queryable|terminated|ECONNRESET/);
-    drop(former);
-  },
-);
-
-step('that also holds if the next role has no password', async () => {
-  const former = await connectTo(pooled('trusted', { password: 'new' }));
-  await run('drop role trusted; create role trusted login superuser');
-  await expect
-    .poll(() => former.query('select').then(() => 'connected', String), WAIT)
-    .toMatch(/not queryable|terminated|ECONNRESET/);
-  drop(former);
-  await expect.poll(() => who('later'), WAIT).toBe('later');
 });

@@ -13,6 +13,7 @@ import type { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf, type Target } from './support/connect.ts';
 import { ask } from './support/first-value.ts';
 import { signal } from './support/host.ts';
+import { ANY_VERSION } from './support/pgbouncer.ts';
 import { healthy, Tour, WAIT } from './tours/tour.ts';
 
 const tour = new Tour((await findPgBouncer()) === null ? 'needs pgbouncer' : null);
@@ -54,7 +55,7 @@ hosts: { h1: { address: 127.0.88.1, port: ${cluster.firstPort} } }
 groups:
   main:
     storage: local
-    pgbouncer: { port: ${cluster.firstPort + 2} }
+    pgbouncer: { port: ${cluster.firstPort + 2}, ${ANY_VERSION} }
     members: { n1: { host: h1, role: primary, port: ${cluster.firstPort + 1} } }
 `);
     server = targetsOf(await cluster.uri())[0]!;

@@ -18,6 +18,7 @@ import type { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf } from './support/connect.ts';
 import { DATABASES, RandomRoles, ROLES, utf8 } from './support/random-roles.ts';
 import { DEBIAN_15, whyNoEngine } from './support/scenes.ts';
+import { ANY_VERSION } from './support/pgbouncer.ts';
 import { healthy, Tour } from './tours/tour.ts';
 
 const ROUNDS = Number(process.env['ROUNDS'] ?? 1);
@@ -215,7 +216,7 @@ groups:
     # All pairs of a role and a database log in at once, beside pools that use their whole share.
     settings: { max_connections: 200 }
     router: { rw: ${port(PORTS.router)}, ro: ${port(3)}, split: ${port(4)} }
-    pgbouncer: { port: ${port(PORTS.pgbouncer)} }
+    pgbouncer: { port: ${port(PORTS.pgbouncer)}, mode: transaction, ${ANY_VERSION} }
     members:
       n1: { host: h1, role: primary, port: ${port(PORTS.server)} }
 `);

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { upAndJoin } from '../chaos/machines/join.ts';
 import { Lab, whyNoLab } from '../chaos/machines/lab.ts';
 import { findPgBouncer } from '../src/engine/pgbouncer.ts';
+import { ANY_VERSION } from './support/pgbouncer.ts';
 import { DEBIAN_15, whyNoEngine } from './support/scenes.ts';
 
 const HOSTS = ['h1', 'h2', 'h3'];
@@ -40,7 +41,7 @@ groups:
   main:
     storage: local
     commit: quorum
-    pgbouncer: { connections: 4 }
+    pgbouncer: { connections: 4, mode: transaction, ${ANY_VERSION} }
     roles: { app: {} }
     databases: { app: { owner: app } }
     pg_hba: [hostssl all app ${lab.machine('app').address}/32 scram-sha-256, host all app all reject]

@@ -8,7 +8,8 @@ import { expect } from 'vitest';
 import { initialise, startLoad } from '../bench/lib/pgbench.ts';
 import { certifyServer, createAuthority } from '../src/common/identity/ca.ts';
 import { makeKey, publicKeyOf } from '../src/common/identity/request.ts';
-import { findPgBouncer, holesOf } from '../src/engine/pgbouncer.ts';
+import { openHoles } from '../src/engine/pgbouncer-holes.ts';
+import { findPgBouncer } from '../src/engine/pgbouncer.ts';
 import { clusterReasons } from '../src/decide/health/compat.ts';
 import { routersDir } from '../src/members/router/runner.ts';
 import { companionOf } from '../src/system/companion.ts';
@@ -18,6 +19,7 @@ import type { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf, type Target } from './support/connect.ts';
 import { processesOf, signal } from './support/host.ts';
 import { OLD_BIN } from './support/old-servers.ts';
+import { ANY_VERSION } from './support/pgbouncer.ts';
 import { healthy, Tour, WAIT } from './tours/tour.ts';
 
 const tour = new Tour((await findPgBouncer()) === null ? 'needs pgbouncer' : null);
@@ -32,6 +34,8 @@ const RULES = [
   'host secret all all reject',
 ];
 
+const ENDED = /not queryable|terminat|ECONNRESET|EPIPE|crashed/;
+
 let cluster: TestCluster;
 let admin: Target;
 
@@ -44,7 +48,7 @@ groups:
   main:
     storage: local
     commit: quorum
-    pgbouncer: { port: ${cluster.firstPort + 2}, connections: 8${pgbouncer} }
+    pgbouncer: { port: ${cluster.firstPort + 2}, connections: 8, mode: transaction${pgbouncer}, ${ANY_VERSION} }
     pg_hba: ${JSON.stringify(rules)}
 ${more}
     members:
@@ -76,7 +80,11 @@ async function expectProgress(): Promise<void> {
 
 step('`up` runs a PgBouncer on each host, and `uri --endpoint` leads there', async () => {
   cluster = await tour.open();
-  const { groups } = await cluster.up(manifest());
+  const inDefaultMode = manifest().replace(', mode: transaction', '');
+  const [hole] = openHoles((await findPgBouncer())!.version, { mode: 'session' });
+  if (hole !== undefined)
+    await expect(cluster.up(inDefaultMode.replace(ANY_VERSION, ''))).rejects.toThrow(hole);
+  const { groups } = await cluster.up(inDefaultMode);
   admin = targetsOf(await cluster.uri('--endpoint', 'pgbouncer'))[0]!;
   expect(admin.port).toBe(cluster.firstPort + 2);
   for (const { host, pid } of groups[0]!.pgbouncers!) {
@@ -88,6 +96,68 @@ step('`up` runs a PgBouncer on each host, and `uri --endpoint` leads there', asy
   );
   await tour.startWriter(async () => targetsOf(await cluster.uri()));
   await initialise(uriVia('h1'), 1);
+});
+
+step('by default a session keeps its state, and no other client gets it', async () => {
+  const STATE = "select concat(current_setting('app.tenant', true), to_regclass('pg_temp.secret'))";
+  const first = await connectTo(via('h1'));
+  await first.query("set app.tenant = 'first'; create temp table secret ()");
+  expect(await ask(via('h1'), STATE)).toBe('');
+  expect(await one(first, STATE)).toBe('firstsecret');
+  await first.end();
+  // One of these gets the connection that the first client has had.
+  const others = await Promise.all(Array.from({ length: 8 }, () => connectTo(via('h1'))));
+  for (const client of others)
+    expect(await one(client, STATE).finally(() => drop(client))).toBe('');
+});
+
+step('a client waits while sessions have all connections, and the status says so', async () => {
+  const sessions = await Promise.all(Array.from({ length: 8 }, () => connectTo(via('h2'))));
+  for (const client of sessions) await client.query('select');
+  const waiting = ask(via('h2'), 'select 1');
+  await expect
+    .poll(() => cluster.group(), WAIT)
+    .toMatchObject({ state: 'degraded', reasons: [{ code: 'pgbouncer-full', subject: 'h2' }] });
+  await sessions.pop()!.end();
+  expect(await waiting).toBe('1');
+  await healthy(cluster);
+  for (const client of sessions)
+    expect(await one(client, 'select 1').finally(() => drop(client))).toBe(1);
+});
+
+step(
+  'a `switchover` lets the transaction of a session end, and keeps a client that has none',
+  async () => {
+    const session = await connectTo(via('h3'));
+    await session.query("begin; insert into pgbench_history (filler) values ('session')");
+    const late = await connectTo(via('h3'));
+    const switchover = cluster.must('switchover', 'n3');
+    await expect
+      .poll(async () => JSON.stringify(await cluster.group()), WAIT)
+      .toContain('waiting for running statements');
+    await session.query('commit');
+    await switchover;
+    await expect(session.query('select')).rejects.toThrow(ENDED);
+    expect(
+      await one(late, "select count(*)::int from pgbench_history where filler = 'session'"),
+    ).toBe(1);
+    for (const client of [session, late]) drop(client);
+  },
+);
+
+step('new sessions reach the next primary after a failover', async () => {
+  await healthy(cluster);
+  const session = await connectTo(via('h2'));
+  await session.query('select');
+  const { host } = await cluster.primary();
+  signal(await processesOf(cluster, host), 'SIGKILL');
+  await expect(session.query('select')).rejects.toThrow(ENDED);
+  drop(session);
+  await expect.poll(() => ask(via('h2'), 'select pg_is_in_recovery()'), WAIT).toBe('f');
+  // The other steps pool transactions, and begin with n1 as the primary.
+  await cluster.must('up');
+  if ((await cluster.primary()).name !== 'n1') await cluster.must('switchover', 'n1');
+  await cluster.up(manifest());
 });
 
 step('`status`, `logs`, `doctor` and the metrics know it', async () => {
@@ -102,7 +172,7 @@ step('`status`, `logs`, `doctor` and the metrics know it', async () => {
   expect(checks).toContainEqual(
     expect.objectContaining({
       what: 'PgBouncer',
-      state: holesOf(version) === null ? 'ok' : 'warn',
+      state: openHoles(version, { mode: 'transaction' }).length === 0 ? 'ok' : 'warn',
       found: expect.stringContaining(version),
     }),
   );
@@ -175,6 +245,7 @@ step('a rule or a setting that it cannot apply is refused', async () => {
       manifest().replace(`port: ${cluster.firstPort + 2},`, `port: ${cluster.firstPort + 1},`),
       /port \d+/,
     ],
+    [manifest('', '', ['host all app all trust']), 'act as the next role of that name'],
     [manifest(', settings: { auth_type: trust }'), 'pgorbit sets `auth_type`'],
     [manifest(', settings: { server_lifetime: soon }'), 'server_lifetime'],
   ] as const)

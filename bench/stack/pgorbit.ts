@@ -39,7 +39,12 @@ export async function startPgorbit(
   main.settings = { ...main.settings, max_connections: 200 };
   const proxies = {
     router: { rw: port + 2, ro: port + 3, split: port + 4, connections: POOL_SIZE },
-    pgbouncer: { port: port + 5, connections: POOL_SIZE },
+    pgbouncer: {
+      port: port + 5,
+      connections: POOL_SIZE,
+      mode: 'transaction',
+      cves: { 'CVE-2026-107350': 'accepted', 'CVE-2026-145683': 'accepted' },
+    },
   };
   main.roles = { ...main.roles, [APPLICATION]: {} };
   main.databases = { ...main.databases, [APPLICATION]: { owner: APPLICATION } };

@@ -2,6 +2,7 @@
 import { lacking, requireRelease } from '../contract/release.ts';
 import { asNewCluster, compareSpecs, keepChoices } from '../decide/cluster/compare.ts';
 import { editCluster, readSpec, settledSpec } from '../decide/cluster/edit.ts';
+import { keepPoolModes } from '../decide/cluster/pgbouncer.ts';
 import { withAgentPorts } from '../decide/cluster/ports.ts';
 import { diffSpecs } from '../manifest/diff.ts';
 import type { ClusterDocument, StatusDocument } from '../model/api.ts';
@@ -49,7 +50,9 @@ export function wantedBy(
   const { edit } = request;
   const before = withAgentPorts(document?.spec ?? null, status.agents);
   const spec =
-    before === null ? asNewCluster(written) : keepChoices(before, written, status.agents, status);
+    before === null
+      ? asNewCluster(written)
+      : keepChoices(before, keepPoolModes(before, written, manifest), status.agents, status);
   const changes =
     before !== null && edit?.kind === 'replace-host'
       ? changesOfMachine(before, spec, edit.name)

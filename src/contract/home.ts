@@ -75,6 +75,8 @@ export const RESCUE = format({
     takenOver: texts,
     /** The repositories that could not be reached. */
     notLockedOut: optional(texts),
+    /** That of the lost cluster's PgBouncer, which its manifest may not have named. */
+    poolMode: optional(oneOf('transaction', 'session')),
   }),
 });
 export type Rescue = Decoded<typeof RESCUE>;

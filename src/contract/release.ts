@@ -48,7 +48,6 @@ const FEATURES = {
   compaction: '0.5.0',
   zones: '0.5.0',
   'notify-ca': '0.5.0',
-  pgbouncer: '0.5.0',
   'router-limits': '0.5.0',
   'router-certificate': '0.5.0',
   'several-repositories': '0.5.0',
@@ -59,6 +58,8 @@ const FEATURES = {
   'safe-defaults': '0.7.0',
   /** A change that gives something up needs `yes`, and a switchover needs `acceptLoss`. */
   'consent-to-losses': '0.7.0',
+  /** The key came with 0.5.0, which has another default mode, and accepts unsafe versions. */
+  pgbouncer: '0.7.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

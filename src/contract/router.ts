@@ -16,7 +16,7 @@ import {
   type TypeOf,
 } from '../model/schema.ts';
 import { errorOrNull } from '../model/error.ts';
-import { lockedRole } from '../model/report.ts';
+import { pgBouncerFindings } from '../model/report.ts';
 import { certificateFiles, routerLimit } from '../model/spec.ts';
 import { format, type Decoded } from './format.ts';
 import { remoteTls } from './parts.ts';
@@ -146,7 +146,7 @@ export const PGBOUNCER_STATE = format({
   schema: object({
     process: nullable(object({ pid: number, startTime: text, bootId: text })),
     error: errorOrNull,
-    lockedRoles: optional(list(lockedRole)),
+    ...pgBouncerFindings,
   }),
 });
 export type PgBouncerState = Decoded<typeof PGBOUNCER_STATE>;

@@ -35,6 +35,12 @@ export function pgBouncerRules(line: string): string[] | { obstacle: string } {
   );
 }
 
+/** Whether the server may admit PgBouncer without a password. It avoids a Unix socket that would. */
+export function isTrustingTcp(line: string): boolean {
+  const { type, method } = parseRule(line);
+  return type !== 'local' && method === 'trust';
+}
+
 function obstacleIn({ databases, users, address, method, options }: Rule): string | null {
   if (method !== 'reject' && !PASSWORDS.has(method)) return `the method \`${method}\``;
   if (options.length > 0) return `the option \`${options[0]!.split('=')[0]}\``;

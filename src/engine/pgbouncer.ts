@@ -8,6 +8,7 @@ import { exposedPart } from '../system/paths/exposure.ts';
 import { chmod, existsSync, mkdtemp, rm, writeFile } from '../system/paths/fs.ts';
 import { isRoot, rootOrCaller } from '../system/paths/trust.ts';
 import { run } from '../system/programs.ts';
+import { isAtLeast, openHoles, SOUND_VERSION, type Exposure } from './pgbouncer-holes.ts';
 
 /** Packages install it there, and most accounts lack these on their PATH. */
 const FOLDERS = ['/usr/local/sbin', '/usr/sbin'];
@@ -15,8 +16,9 @@ const OLDEST = '1.18';
 const TIMEOUT_MS = 20_000;
 export const HOW_TO_INSTALL = 'apt-get install pgbouncer && systemctl disable --now pgbouncer';
 
-const isAtLeast = (version: string, least: string): boolean =>
-  version.localeCompare(least, 'en', { numeric: true }) >= 0;
+/** Reads what `--version` or SHOW VERSION says. */
+export const versionIn = (text: string): string | undefined =>
+  /^PgBouncer (\d[\d.]*)/i.exec(text)?.[1];
 
 /** Runs it under the servers' account, and returns what it has printed, also if it has failed. */
 async function outputOf(program: string, argument: string): Promise<string> {
@@ -44,7 +46,7 @@ export async function findPgBouncer(): Promise<{ program: string; version: strin
     );
   if (program === undefined) return null;
   const output = await outputOf(program, '--version');
-  const version = /^PgBouncer (\d[\d.]*)/i.exec(output)?.[1];
+  const version = versionIn(output);
   if (version !== undefined && isAtLeast(version, OLDEST)) return { program, version };
   throw new PgorbitError(
     'engine-missing',
@@ -101,14 +103,18 @@ export async function requirePgBouncer(settings: Record<string, string>): Promis
   }
 }
 
-/** The holes by which one role acts as another, and the versions that close them. */
-const HOLES = { 'CVE-2026-107350': '1.26.1', 'CVE-2026-145683': '1.26.2' };
-
-/** A package may have the fixes of a later version, which its number does not show. */
-export function holesOf(version: string): string | null {
-  const open = Object.entries(HOLES).flatMap(([id, fixed]) =>
-    isAtLeast(version, fixed) ? [] : id,
-  );
-  if (open.length === 0) return null;
-  return `PgBouncer ${version} can let one role act as any other, unless its package has fixed ${open.join(' and ')}`;
+/** @throws `engine-missing` or `unsafe` if the installed version must not be put to this use */
+export async function refuseUnfitVersion(exposure: Exposure): Promise<void> {
+  const version = (await findPgBouncer())?.version;
+  const fault = faultOf(version);
+  if (fault !== null) throw fault;
+  const holes = version === undefined ? [] : openHoles(version, exposure);
+  if (holes.length > 0)
+    throw new PgorbitError(
+      'unsafe',
+      `in ${exposure.mode} mode, PgBouncer ${version} can let one role act as any other (${holes.join(', ')})`,
+      {
+        hint: `install ${SOUND_VERSION} or later, or use \`router: true\`; or list each in \`pgbouncer\`, as \`cves: { ${holes[0]}: fixed }\` if the package's changelog names it, and as \`accepted\` if you trust every role`,
+      },
+    );
 }

@@ -70,6 +70,9 @@ export function* checkPgBouncer({ group, at, isValid }: GroupInput): Problems {
       yield inKey(path, 'this is no setting of PgBouncer', 'a name in lower case');
     if (/\p{Cc}/u.test(value)) yield inValue(path, 'the value has control characters', 'one line');
   }
+  for (const id of Object.keys(pgbouncer.cves ?? {}))
+    if (!/^CVE-\d{4}-\d{4,}$/.test(id))
+      yield inKey([...own, 'cves', id], 'this is no CVE ID', 'one such as `CVE-2026-107350`');
   if (!isValid(...at, 'pg_hba')) return;
   for (const [i, line] of hba.entries()) {
     const rules = checkHbaRule(line) === null ? pgBouncerRules(line) : [];

@@ -41,7 +41,9 @@ export function pgBouncerConnections(spec: ClusterSpec, group: GroupSpec): numbe
   const ofRouters = proxyHosts(spec, group, 'router').length * (group.router?.connections ?? 0);
   const rest = fittingLimit(spec, group, proxyHosts(spec, group, 'pgbouncer').length, ofRouters);
   const share = Math.max(rest, fittingLimit(spec, group));
-  return group.pgbouncer?.connections ?? Math.min(ROUTER.connections, share);
+  // In session mode, this is also the number of clients that it can serve at once.
+  const most = group.pgbouncer?.mode === 'session' ? Infinity : ROUTER.connections;
+  return group.pgbouncer?.connections ?? Math.min(most, share);
 }
 
 /**

@@ -45,6 +45,7 @@ export const pgBouncerFields = (own: PgBouncerSettings | undefined): Record<stri
   ...(own && {
     'pgbouncer.port': portText(own.port),
     'pgbouncer.mode': own.mode,
+    'pgbouncer.cves': pairsText(own.cves ?? {}) || 'none',
     'pgbouncer.connections': String(own.connections ?? 'automatic'),
     'pgbouncer.clients': String(own.clients),
     'pgbouncer.wait': formatDuration(own.waitMs),

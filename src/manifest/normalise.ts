@@ -415,10 +415,12 @@ function certificate(full: Mapping, baseDir: string): Pick<RouterSettings, 'cert
 }
 
 function pgBouncer(full: Mapping, baseDir: string): PgBouncerSettings {
+  const cves = each(full['cves'], (_, one) => (one === 'fixed' ? 'fixed' : 'accepted'));
   return {
     hosts: strings(full['hosts']),
     port: number(full['port']) ?? null,
-    mode: full['mode'] === 'session' ? 'session' : 'transaction',
+    mode: full['mode'] === 'transaction' ? 'transaction' : 'session',
+    ...(Object.keys(cves).length > 0 && { cves }),
     connections: number(full['connections']) ?? null,
     clients: number(full['clients']) ?? ROUTER.clients,
     waitMs: duration(full['wait']) ?? ROUTER.waitMs,

@@ -129,8 +129,19 @@ export const PgBouncer = shortOrMapping(z.boolean({ error: pgBouncerForm }), pgB
     .optional(),
   port: port('The port, which is the same on all hosts. Default: a free port.').optional(),
   mode: z
-    .enum(['transaction', 'session'], { error: 'a pool mode' })
-    .describe('For how long a client keeps a server connection. Default transaction.')
+    .enum(['session', 'transaction'], { error: 'a pool mode' })
+    .describe(
+      "For how long a client keeps a server connection. With transaction, a session's state reaches other clients of its role. Default session.",
+    )
+    .optional(),
+  cves: z
+    .record(z.string(), z.enum(['fixed', 'accepted'], { error: '`fixed` or `accepted`' }), {
+      error: 'CVE IDs as `CVE-2026-107350: fixed`',
+    })
+    .nullable()
+    .describe(
+      'The known holes of the installed version that its package has fixed, or that you accept. Default: none.',
+    )
     .optional(),
   connections: most(
     10_000,

@@ -218,6 +218,30 @@ export const REASONS = {
       `${name || 'the router'} on ${host} accepts no clients${after(': ', error)}`,
     ['long', RETRIES, SEE_STATUS],
   ],
+  'pgbouncer-full': [
+    ['degraded', 'too-many-connections', 'host-alert'],
+    (host) => `new clients of PgBouncer on ${host} wait, because sessions have all its connections`,
+    [
+      'usual',
+      NEEDS_PERSON,
+      'close sessions, or raise max_connections or `connections` of `pgbouncer`',
+    ],
+  ],
+  'pgbouncer-mode-unwritten': [
+    ['degraded', null, 'no-alert'],
+    () =>
+      "PgBouncer pools transactions, so a session's state reaches other clients: write `mode: session` in `pgbouncer`, or `mode: transaction` to keep that",
+  ],
+  'pgbouncer-vulnerable': [
+    ['degraded', null, 'no-alert'],
+    (hosts, { version, cves }: With<'version' | 'cves'>) =>
+      `PgBouncer ${version} on ${hosts} can let one role act as any other (${cves}): upgrade and restart it, or list that in \`cves\` of \`pgbouncer\``,
+  ],
+  'pgbouncer-trusted': [
+    ['degraded', null, 'no-alert'],
+    (_, { rule }: With<'rule'>) =>
+      `the rule \`${rule}\` lets PgBouncer's clients of a dropped role act as the next role of that name: replace \`trust\``,
+  ],
   'archive-failing': [
     ['degraded', 'archiving-fails', 'no-alert'],
     (to, { error }: With<'error'>) => `WAL is not archived${to && ` to ${to}`}: ${error}`,

@@ -350,6 +350,15 @@ export type ArchiveProgress = TypeOf<typeof archiveProgress>;
 export const lockedRole = object({ name: text, reason: text });
 export type LockedRole = TypeOf<typeof lockedRole>;
 
+/** What the supervisor of a PgBouncer has found. */
+export const pgBouncerFindings = {
+  lockedRoles: optional(list(lockedRole)),
+  /** That of the running process, which an upgrade of the package does not change. */
+  version: optional(text),
+  /** Present while clients wait for other sessions to end. */
+  isFull: flag,
+};
+
 /** The router of a group on the reporting host. */
 export const routerReport = object({
   group: text,
@@ -364,7 +373,7 @@ export const routerReport = object({
   unchecked: flag,
   /** The tenure of the primary in which the last login ran. Absent with an error of another kind. */
   tenure: optional(text),
-  lockedRoles: optional(list(lockedRole)),
+  ...pgBouncerFindings,
 });
 export type RouterReport = TypeOf<typeof routerReport>;
 

@@ -259,6 +259,8 @@ const pgBouncerSettings = object({
   hosts: nullable(texts),
   port: numberOrNull,
   mode: oneOf('transaction', 'session'),
+  /** What the user says about holes of the installed version, by their CVE IDs. */
+  cves: optional(map(oneOf('fixed', 'accepted'))),
   /** Null for a share of max_connections. */
   connections: numberOrNull,
   clients: number,

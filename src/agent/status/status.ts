@@ -42,6 +42,7 @@ import { judgeGroup } from '../../decide/health/group.ts';
 import { unreachedIn } from '../../members/postgres/reach.ts';
 import { tenureOf } from '../../members/router/tenure.ts';
 import { wrongClock } from '../../decide/health/clocks.ts';
+import { pgBouncerReasons } from '../../decide/health/pgbouncer.ts';
 import { lockReasons } from '../../decide/health/locks.ts';
 import { slotsOf, waitingConsumers } from '../../decide/health/slots.ts';
 import {
@@ -165,6 +166,10 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     found.push(reason('name-problem', '', { detail }));
   for (const detail of closedPorts(cluster, spec.name, input.heard))
     found.push(reason('port-closed', '', { detail }));
+  const pooling = plannedProxies(spec)
+    .filter(({ kind }) => kind === 'pgbouncer')
+    .flatMap(({ id }) => pgbouncers.map(({ host }) => ({ ...input.router?.(id, host), host })));
+  found.push(...pgBouncerReasons(input.document!, spec, pooling));
   found.push(...(input.sharing?.(spec.name) ?? []));
   found.push(...members.flatMap(({ name }) => lockReasons(reportOf(name))));
   const slots = record === null ? [] : slotsOf(spec, record, reportOf);

@@ -34,7 +34,7 @@ import {
 import { VOLUME_KINDS } from '../../volume/kinds.ts';
 import { newNotifyFiles } from '../../decide/notify/targets.ts';
 import { changedProxies } from '../../decide/cluster/routers.ts';
-import { faultOf, findPgBouncer, requirePgBouncer } from '../../engine/pgbouncer.ts';
+import { refuseUnfitVersion, requirePgBouncer } from '../../engine/pgbouncer.ts';
 import { readOwnCertificate } from '../identity/own-certificate.ts';
 import { readWebhook } from '../notify/webhook.ts';
 import { archivesOf } from '../../contract/repositories.ts';
@@ -47,6 +47,8 @@ export interface CheckInput {
   origin?: string | undefined;
   /** For a new cluster: whether it takes the images of a lost one over. */
   takesOver?: boolean | undefined;
+  /** For a new cluster: whether its manifest repeats what has been running on this machine. */
+  isInherited?: boolean;
   before: ClusterSpec | null;
   after: ClusterSpec;
   /** The hosts to check. */
@@ -84,11 +86,10 @@ export async function checkMachine(input: CheckInput): Promise<HostCheck> {
     ),
     ...changedProxies(before, after)
       .filter((proxy) => proxy.hosts.some((host) => hosts.includes(host)))
-      .map(({ certificate, settings }) => async () => {
-        if (settings !== undefined) {
-          await requirePgBouncer(settings);
-          const fault = faultOf((await findPgBouncer())?.version);
-          if (fault !== null) throw fault;
+      .map(({ certificate, pgbouncer }) => async () => {
+        if (pgbouncer !== undefined) {
+          await requirePgBouncer(pgbouncer.settings);
+          if (input.isInherited !== true) await refuseUnfitVersion(pgbouncer);
         }
         if (certificate !== undefined) await readOwnCertificate(certificate);
       }),

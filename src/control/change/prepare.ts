@@ -7,6 +7,7 @@ import { checkMachine, refuseAll } from '../../common/checks/machine.ts';
 import { volumesHere } from '../../common/storage.ts';
 import { stopAgent } from '../../common/process/launch.ts';
 import { preloadSigner } from '../../common/identity/signer.ts';
+import { refuseTrustingRules } from '../../decide/cluster/pgbouncer.ts';
 import { engineOfCluster, recordEngine } from '../../engine/builds/chosen.ts';
 import { notesOn } from '../../manifest/notes.ts';
 import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
@@ -74,12 +75,16 @@ export async function checkHere(
   if (selfSufficient) return [];
   // A new cluster needs certificates next.
   if (present.file === null) preloadSigner();
+  // Nobody can edit the manifest of a promoted member before it is in force.
+  const isInherited = seed?.clusterId !== undefined;
+  if (before === null && !isInherited) refuseTrustingRules(null, spec);
   const hosts = Object.keys(spec.hosts).filter((host) => !remote.includes(host));
   const { problems, notes, major } = await checkMachine({
     home: control.home,
     clusterId: present.file?.clusterId ?? seed?.clusterId ?? null,
     origin: before === null ? (seed?.origin ?? spec.standbyOf) : undefined,
     takesOver: takeOver !== undefined,
+    isInherited,
     before,
     after: spec,
     hosts,

@@ -25,9 +25,11 @@ import { chooseImageFs, imageObstacle } from '../../volume/image-fs.ts';
 import { FIRST_MEMBER_PORT } from '../../decide/cluster/ports.ts';
 import { readStatus } from '../observe/status.ts';
 import { formatBytes } from '../../common/units.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
 import { NEWEST_BY_DEFAULT, SUPPORTED } from '../../model/versions.ts';
 import { citusIn, howToInstallCitus } from '../../engine/citus.ts';
-import { faultOf, findPgBouncer, holesOf, HOW_TO_INSTALL } from '../../engine/pgbouncer.ts';
+import { faultOf, findPgBouncer, HOW_TO_INSTALL } from '../../engine/pgbouncer.ts';
+import { SOUND_VERSION, unfixedHoles } from '../../engine/pgbouncer-holes.ts';
 import { checkCeph } from './ceph.ts';
 import { checkRepositories, specsHere } from './diagnose-backups.ts';
 import { checkMemory } from './diagnose-memory.ts';
@@ -58,7 +60,7 @@ export async function diagnose(control: Control): Promise<Finding[]> {
     ['PostgreSQL', () => engines(home)],
     ['full build', () => fullBuild(home)],
     ['Citus', () => citus(home)],
-    ['PgBouncer', async () => pgBouncer(await statuses())],
+    ['PgBouncer', async () => pgBouncer(await statuses(), await specs())],
     ['minor release', async () => releases(await statuses())],
     ['OS user', osUser],
     ['logout', logout],
@@ -141,7 +143,7 @@ async function fullBuild(home: string): Promise<Result> {
   };
 }
 
-async function pgBouncer(statuses: StatusDocument[]): Promise<Result> {
+async function pgBouncer(statuses: StatusDocument[], specs: ClusterSpec[]): Promise<Result> {
   const used = statuses.flatMap(({ groups }) =>
     groups.flatMap(({ pgbouncers = [] }) => pgbouncers),
   );
@@ -158,12 +160,14 @@ async function pgBouncer(statuses: StatusDocument[]): Promise<Result> {
     };
   const fault = used.length > 0 ? faultOf(found?.version) : null;
   if (fault !== null) return { state: 'warn', found: fault.message, mend: fault.hint! };
-  const holes = used.length > 0 && found !== null ? holesOf(found.version) : null;
-  if (holes !== null)
+  const holes = specs
+    .flatMap(({ groups }) => Object.values(groups))
+    .flatMap(({ pgbouncer }) => (found && pgbouncer ? unfixedHoles(found.version, pgbouncer) : []));
+  if (holes.length > 0)
     return {
       state: 'warn',
-      found: holes,
-      mend: "read the package's changelog; if a fix is missing, install 1.26.2 or later, or use `router: true`",
+      found: `PgBouncer ${found!.version} can let one role act as any other (${[...new Set(holes)].join(', ')})`,
+      mend: `install ${SOUND_VERSION} or later, or use \`router: true\`; \`cves\` of \`pgbouncer\` lists what the package has fixed`,
     };
   return found === null
     ? {

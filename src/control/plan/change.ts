@@ -8,6 +8,7 @@ import { compareSpecs, keepChoices } from '../../decide/cluster/compare.ts';
 import type { Manifest } from '../change/manifest.ts';
 import { type Present, specInForce } from '../change/present.ts';
 import { planAgents, remoteHosts } from './agents.ts';
+import { keepPoolModes } from '../../decide/cluster/pgbouncer.ts';
 import { withAgentPorts } from '../../decide/cluster/ports.ts';
 
 export interface PlanInput {
@@ -49,7 +50,10 @@ export function planChange({ present, manifest, invited, isOwn }: PlanInput): Pl
     own: isOwn,
   });
   // The ports of the agents can still change as long as no manifest is in force.
-  const spec = before === null ? manifest.spec : keepChoices(before, manifest.spec, agents, status);
+  const spec =
+    before === null
+      ? manifest.spec
+      : keepChoices(before, keepPoolModes(before, manifest.spec, manifest.text), agents, status);
   planAgents(file, before, spec, remote);
   const changes = compareSpecs(before, spec, status);
   return {

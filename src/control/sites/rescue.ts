@@ -67,9 +67,12 @@ export async function rescueMember(
   if ((await readCluster(home, name)) === null) await retire(control, origin);
   // A repetition must not undo what has been changed since.
   const isInForce = (await readApplied(home, name))?.spec != null;
+  const manifest = firstManifest(home, name, rescue.manifest);
+  for (const { pgbouncer } of Object.values(manifest.spec.groups))
+    if (pgbouncer && rescue.poolMode) pgbouncer.mode = rescue.poolMode;
   const { status } = await applyManifest(
     control,
-    { ...firstManifest(home, name, rescue.manifest), ...(isInForce && { copy: true }) },
+    { ...manifest, ...(isInForce && { copy: true }) },
     {
       command: `promote ${member}`,
       restart: false,
@@ -173,6 +176,7 @@ async function begin(
     secrets,
     takenOver,
     ...(failed.size > 0 && { notLockedOut: [...failed.keys()] }),
+    ...(group.pgbouncer && { poolMode: group.pgbouncer.mode }),
   };
   await writeJson(rescueFile(home, name), rescue);
   return rescue;

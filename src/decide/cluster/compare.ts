@@ -8,6 +8,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { differsFromCron, doubtAbout } from '../../manifest/schedule.ts';
 import { fitConnections } from '../../manifest/connections.ts';
 import { primaryOf } from './names.ts';
+import { refuseTrustingRules } from './pgbouncer.ts';
 import { keepPorts } from './ports.ts';
 import { refuseReplicationShortage } from './replication-limits.ts';
 import { requireKnownKeys } from './compat.ts';
@@ -30,6 +31,7 @@ export function compareSpecs(
   const primaries = Object.fromEntries(groups.map((group) => [group.name, group.primary]));
   refuseRemovedPrimary(after, primaries);
   refuseDoubtfulZone(before, after);
+  if (before !== null) refuseTrustingRules(before, after);
   for (const host of Object.keys(after.hosts))
     if (before?.hosts[host] === undefined) refuseReserved(host, 'host');
   if (before !== null && status !== null) requireKnownKeys(before, after, status.agents);

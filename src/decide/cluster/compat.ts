@@ -31,7 +31,8 @@ const KEYS: readonly [key: string, Feature, IsNew][] = [
   ['enforce_pg_hba', 'enforce-hba', ({ enforceHba: was }, now) => (now.enforceHba ?? was) !== was],
   ['reinit', 'manual-reinit', inEachGroup('reinit')],
   ['switchover_may_lose', 'consent-to-losses', inEachGroup('switchoverMayLose')],
-  ['pgbouncer', 'pgbouncer', inAnyGroup((group) => group.pgbouncer)],
+  ['pgbouncer', 'pgbouncer', inEachGroup('pgbouncer')],
+  ['cves', 'pgbouncer', inAnyGroup((group) => group.pgbouncer?.cves)],
   [
     'roles`, `databases` or `idle_timeout` of `router',
     'router-limits',
@@ -56,7 +57,7 @@ const KEYS: readonly [key: string, Feature, IsNew][] = [
 ];
 
 /**
- * Needed for agents up to 0.5.0: refuses a change that begins to use a key which one of them lacks.
+ * Needed for agents up to 0.6.0: refuses a change that begins to use a key which one of them lacks.
  * @throws `older-release`
  */
 export function requireKnownKeys(

@@ -12,6 +12,14 @@ import { archivesOf, hasSeveral, repositoriesOf } from '../../contract/repositor
 
 const TOLERATED: ProblemCode[] = ['page-damaged', 'slot-lost', 'wraparound', 'wal-lost'];
 
+/** These stay until a person acts, and PgBouncer serves clients meanwhile. */
+const OF_PGBOUNCER = new Set<ReasonCode>([
+  'pgbouncer-full',
+  'pgbouncer-mode-unwritten',
+  'pgbouncer-vulnerable',
+  'pgbouncer-trusted',
+]);
+
 /**
  * What must not hold up a change: it may be what mends the backups, the repair of a damaged page
  * may need a new replica, a lost slot concerns only its consumer, and freezing may take days, as may
@@ -24,7 +32,8 @@ const isTolerated = ({ code, severity, parameters }: Reason, despiteProblems: bo
     : severity === 'notice' ||
       code === 'member-stopped' ||
       code === 'loss-open' ||
-      code === 'backup-problem';
+      code === 'backup-problem' ||
+      OF_PGBOUNCER.has(code);
 
 /**
  * Lists why the cluster is not yet healthy or does not match `spec`: one phrase for each member or
@@ -59,7 +68,8 @@ export function missing(
     const early = archives.find(({ state, error }) => state !== 'streaming' && !error);
     // A repository that fails holds up no change while another one gets the WAL.
     const isSpared = archives.some(({ state, error }) => state === 'streaming' && !error);
-    if (early !== undefined && (group.state === 'healthy' || isSpared))
+    const { state } = healthOf(groupReasons(group).filter(({ code }) => !OF_PGBOUNCER.has(code)));
+    if (early !== undefined && (state === 'healthy' || isSpared))
       return [
         `the archiver of group ${wanted.name}${hasSeveral(group) ? ` for ${early.to}` : ''} is ${early.state}`,
       ];

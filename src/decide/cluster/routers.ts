@@ -2,7 +2,7 @@
 import { plannedProxies, proxiesOf, type ProxyStatus } from '../../contract/proxies.ts';
 import { hostsOf } from '../../manifest/routers.ts';
 import type { GroupStatus, RouterStatus } from '../../model/api.ts';
-import type { CertificateFiles, ClusterSpec } from '../../model/spec.ts';
+import type { CertificateFiles, ClusterSpec, PgBouncerSettings } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 
 /**
@@ -47,8 +47,7 @@ export function findRouter(
 interface ProxyNeeds {
   hosts: string[];
   certificate: CertificateFiles | undefined;
-  /** Those of a PgBouncer. */
-  settings: Record<string, string> | undefined;
+  pgbouncer: Pick<PgBouncerSettings, 'settings' | 'mode' | 'cves'> | undefined;
 }
 
 const needsOf = (spec: ClusterSpec): ProxyNeeds[] =>
@@ -57,15 +56,15 @@ const needsOf = (spec: ClusterSpec): ProxyNeeds[] =>
     .map((proxy) => ({
       hosts: hostsOf(spec.hosts, proxy).map(({ name }) => name),
       certificate: proxy.settings?.certificate,
-      settings: proxy.kind === 'pgbouncer' ? proxy.settings.settings : undefined,
+      pgbouncer: proxy.kind === 'pgbouncer' ? proxy.settings : undefined,
     }))
-    .filter(({ certificate, settings }) => certificate !== undefined || settings !== undefined);
+    .filter(({ certificate, pgbouncer }) => certificate !== undefined || pgbouncer !== undefined);
 
 /** The needs that are new, so that the hosts have to be checked. An old fault must not prevent a repair. */
 export function changedProxies(before: ClusterSpec | null, after: ClusterSpec): ProxyNeeds[] {
   const old = before === null ? [] : needsOf(before);
-  const textOf = ({ certificate, settings }: ProxyNeeds): string =>
-    JSON.stringify([certificate, settings]);
+  const textOf = ({ certificate, pgbouncer }: ProxyNeeds): string =>
+    JSON.stringify([certificate, pgbouncer?.settings, pgbouncer?.mode, pgbouncer?.cves]);
   return needsOf(after).map((needs) => ({
     ...needs,
     hosts: needs.hosts.filter(

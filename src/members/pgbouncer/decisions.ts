@@ -58,6 +58,24 @@ export function poolSize(connections: number, demands: readonly number[]): numbe
 }
 
 /**
+ * The same for session mode, in which a pool can't give up a connection that a client has. The others
+ * get only what is left, and come to their share as those sessions end.
+ */
+export function sessionPoolSize(
+  connections: number,
+  pools: readonly { active: number; demand: number }[],
+): number {
+  const sumAt = (size: number): number =>
+    pools.reduce((sum, { active, demand }) => sum + Math.max(active, Math.min(demand, size)), 0);
+  let size = poolSize(
+    connections,
+    pools.map(({ demand }) => demand),
+  );
+  while (size > 1 && sumAt(size) > connections) size -= 1;
+  return size;
+}
+
+/**
  * To shrink a busy pool costs all its connections. So pools do not grow by a tenth or less, which a
  * client that comes and goes would take away again.
  */

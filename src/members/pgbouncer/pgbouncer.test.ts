@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest';
 import { pgBouncerRules } from '../../engine/pgbouncer-rules.ts';
-import { faultOf, holesOf } from '../../engine/pgbouncer.ts';
+import { openHoles, unfixedHoles } from '../../engine/pgbouncer-holes.ts';
+import { faultOf } from '../../engine/pgbouncer.ts';
 import { formatVerifier, makeVerifier } from '../../wire/scram.ts';
-import { phaseOf, poolSize, steadySize, type Situation } from './decisions.ts';
+import { phaseOf, poolSize, sessionPoolSize, steadySize, type Situation } from './decisions.ts';
 import {
   locksIn,
   reusedNames,
@@ -18,10 +19,38 @@ test("only the versions that lose a role's keys are faulty", () => {
   expect(versions.filter((one) => faultOf(one) !== null)).toEqual(['1.25.1', '1.25.2']);
 });
 
-test('the versions before 1.26.2 have known holes', () => {
-  const versions = ['1.18.0', '1.26.1', '1.26.2', '1.26.10', '2.0'];
-  expect(versions.filter((one) => holesOf(one) !== null)).toEqual(['1.18.0', '1.26.1']);
+const [STARTUP, PACKET] = ['CVE-2026-107350', 'CVE-2026-145683'];
+
+test.each([
+  ['1.18.0', 'session', [STARTUP]],
+  ['1.26.0', 'transaction', [STARTUP, PACKET]],
+  ['1.26.1', 'session', []],
+  ['1.26.1', 'transaction', [PACKET]],
+  ['1.26.2', 'transaction', []],
+  ['1.26.10', 'transaction', []],
+] as const)('version %s in %s mode has the holes %j', (version, mode, holes) => {
+  expect(openHoles(version, { mode })).toEqual(holes);
 });
+
+test('a hole that is accepted is not open, but still unfixed', () => {
+  const cves = { [STARTUP]: 'fixed', [PACKET]: 'accepted' } as const;
+  expect(openHoles('1.18.0', { mode: 'transaction', cves })).toEqual([]);
+  expect(unfixedHoles('1.18.0', { mode: 'transaction', cves })).toEqual([PACKET]);
+});
+
+test.each([
+  { active: [0], demand: [100], size: 26 },
+  { active: [13, 13], demand: [20, 20], size: 13 },
+  { active: [20, 0], demand: [20, 10], size: 6 },
+  { active: [16, 6], demand: [20, 10], size: 16 },
+  { active: [26, 0], demand: [26, 10], size: 1 },
+])(
+  'pools with $active sessions that want $demand have the size $size',
+  ({ active, demand, size }) => {
+    const pools = active.map((one, i) => ({ active: one, demand: demand[i]! }));
+    expect(sessionPoolSize(26, pools)).toBe(size);
+  },
+);
 
 const usual: Situation = {
   writes: 'open',

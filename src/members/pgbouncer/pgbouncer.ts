@@ -2,6 +2,7 @@
 import { isAbsolute, join } from 'node:path';
 import { PGBOUNCER } from '../../contract/proxies.ts';
 import type { PgBouncerConfig } from '../../contract/router.ts';
+import { versionIn } from '../../engine/pgbouncer.ts';
 import { pgBouncerWord } from '../../engine/pgbouncer-rules.ts';
 import type { LockedRole } from '../../model/report.ts';
 import { adoptCompanion } from '../../system/companion.ts';
@@ -63,6 +64,8 @@ export interface Place {
 export class PgBouncer {
   /** The roles that the server admits, and PgBouncer does not. */
   locked: LockedRole[] = [];
+  /** Known once the process has been opened. */
+  version: string | undefined;
   readonly #config: PgBouncerConfig;
   readonly #place: Place;
   #process: WatchedProcess | null = null;
@@ -96,7 +99,14 @@ export class PgBouncer {
     return this.#process?.id ?? null;
   }
 
-  /** Unlike PAUSE, the signal waits for nothing. New transactions wait, and free connections close. */
+  get isFull(): boolean {
+    return this.#pools?.isFull === true;
+  }
+
+  /**
+   * Unlike PAUSE, the signal waits for nothing. Clients without a server connection wait, and free
+   * connections close. In session mode, the other clients go on until their server stops.
+   */
   async pause(): Promise<void> {
     if (this.#process === null || this.#isPaused) return;
     this.#needs.resume = true;
@@ -118,6 +128,7 @@ export class PgBouncer {
       this.#print = catalog.print;
       await this.#start();
     }
+    this.version ??= versionIn((await this.#ask('SHOW VERSION'))[0]?.['version'] ?? '');
     const needs = this.#needs;
     const pools = (this.#pools ??= new Pools(this.#config, (command) => this.#ask(command)));
     const commands = [
@@ -288,6 +299,7 @@ export class PgBouncer {
     for (const session of this.#sessions.values()) session.destroy();
     this.#sessions.clear();
     this.#process = null;
+    this.version = undefined;
     this.#isPaused = false;
     this.#pools = null;
     this.#formerClients = new Map();

@@ -4,7 +4,7 @@ import { pgBouncerWord } from '../../engine/pgbouncer-rules.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { until } from '../../system/wait.ts';
 import type { TextRow } from '../../wire/rows.ts';
-import { poolSize, steadySize } from './decisions.ts';
+import { poolSize, sessionPoolSize, steadySize } from './decisions.ts';
 import { isOfCheck, settingOf, waitSeconds } from './files.ts';
 
 /** PgBouncer runs several commands without doing anything in between. */
@@ -19,10 +19,14 @@ interface Pool {
   /** Its server connections, and those of them that have logged in. */
   held: number;
   ready: number;
+  /** Those that clients have. */
+  active: number;
 }
 
 /** For how long a pool may fail to get any connection. */
 const REFUSED_MS = 3_000;
+/** For how many seconds a client may wait for the end of another session before that is reported. */
+const FULL_SECONDS = 5;
 /** So many logins in a row have failed, if each took less than this on average. A hanging one takes 15 s. */
 const FAILED_LOGINS = { count: 3, eachMs: 5_000 };
 /** For how long the agent's check may wait. PgBouncer begins another login after 15 s. */
@@ -50,6 +54,7 @@ function poolOf(row: TextRow): Pool {
     waited: row['maxwait'] === '0' && row['maxwait_us'] === '0' ? null : Number(row['maxwait']),
     held: ready + Number(row['sv_login']),
     ready,
+    active: Number(row['sv_active']),
   };
 }
 
@@ -73,6 +78,8 @@ export class Pools {
   #size: number | undefined;
   /** While this is set, busy pools must keep their connections (idle-connections.ts). */
   isRenewing = false;
+  /** Whether clients wait because sessions have all connections that their pool may use. */
+  isFull = false;
   /** Since when each pool has had waiting clients, room for a connection, and none. */
   #emptySince = new Map<string, number>();
   /** The first waiting client of each of those pools, and the logins to the server since it is the first. */
@@ -95,9 +102,15 @@ export class Pools {
     const staying = (await this.#ask('SHOW SERVERS')).filter(
       (row) => row['close_needed'] === '0' && !isOfCheck(row['database']),
     );
-    const { connections } = this.#config;
-    const demands = pools.map(({ held, waiting }) => held + waiting);
-    const size = steadySize(connections, this.#size, poolSize(connections, demands));
+    const size = this.#sizeFor(pools);
+    const waiting = pools.filter((one) => one.waiting > 0);
+    this.#waitingSince = track(this.#waitingSince, waiting.map(keyOf));
+    this.isFull =
+      this.#config.pgbouncer.mode === 'session' &&
+      waiting.some(
+        (one) =>
+          this.#waitedIn(one) >= FULL_SECONDS && (one.active >= size || !this.#hasRoom(one, pools)),
+      );
     // PgBouncer shrinks a pool by closing idle connections, and one with waiting clients has none.
     const tooLarge = pools.filter(
       (one) =>
@@ -112,6 +125,26 @@ export class Pools {
     this.#size = size;
     await this.#endRefused(answers ? pools : [], staying);
     await this.#endChecks(all.filter(({ database }) => isOfCheck(database)));
+  }
+
+  #sizeFor(pools: readonly Pool[]): number {
+    const { connections, pgbouncer } = this.#config;
+    const uses = pools.map(({ active, held, waiting }) => ({ active, demand: held + waiting }));
+    if (pgbouncer.mode === 'session') return sessionPoolSize(connections, uses);
+    const demands = uses.map(({ demand }) => demand);
+    return steadySize(connections, this.#size, poolSize(connections, demands));
+  }
+
+  /** Whether the pool's database may have another connection. */
+  #hasRoom({ database }: Pool, pools: readonly Pool[]): boolean {
+    const held = pools.reduce((sum, one) => sum + (one.database === database ? one.held : 0), 0);
+    return held < this.#config.connections;
+  }
+
+  /** In seconds. A client that is logging in may have begun to wait just after the look before the first. */
+  #waitedIn(pool: Pool): number {
+    const seenMs = performance.now() - this.#waitingSince.get(keyOf(pool))!;
+    return pool.waited ?? Math.ceil(seenMs / 1_000) + 1;
   }
 
   /**
@@ -199,13 +232,9 @@ export class Pools {
    */
   async #endRefused(pools: readonly Pool[], servers: readonly TextRow[]): Promise<void> {
     const now = performance.now();
-    const hasRoom = ({ database }: Pool): boolean =>
-      pools.reduce((sum, one) => sum + (one.database === database ? one.held : 0), 0) <
-      this.#config.connections;
-    const empty = pools.filter((one) => one.waiting > 0 && one.ready === 0 && hasRoom(one));
-    this.#emptySince = track(this.#emptySince, empty.map(keyOf));
     const waiting = pools.filter((one) => one.waiting > 0);
-    this.#waitingSince = track(this.#waitingSince, waiting.map(keyOf));
+    const empty = waiting.filter((one) => one.ready === 0 && this.#hasRoom(one, pools));
+    this.#emptySince = track(this.#emptySince, empty.map(keyOf));
     await this.#countLogins(empty, servers);
     // A login that is under way may only be slow. But on a busy machine, failing ones leave no pause.
     const refused = empty.filter((one) => {
@@ -214,12 +243,7 @@ export class Pools {
       const keepsFailing = size > FAILED_LOGINS.count && emptyMs < size * FAILED_LOGINS.eachMs;
       return emptyMs >= REFUSED_MS && (one.held === 0 || keepsFailing);
     });
-    // A client that is logging in may have begun to wait just after the look before the first.
-    const others = waiting
-      .filter((one) => !refused.includes(one))
-      .map(
-        (one) => one.waited ?? Math.ceil((now - this.#waitingSince.get(keyOf(one))!) / 1_000) + 1,
-      );
+    const others = waiting.flatMap((one) => (refused.includes(one) ? [] : this.#waitedIn(one)));
     const timeout = 2 + Math.max(0, ...others);
     if (!refused.some(({ waited }) => (waited ?? 0) >= timeout)) return;
     await this.#ask(`SET query_wait_timeout = ${timeout}`);

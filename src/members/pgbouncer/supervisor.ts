@@ -87,10 +87,13 @@ export class Supervisor {
       else await this.#countFailure(began);
     }
     const lockedRoles = this.#pgbouncer.locked.slice(0, LOCKED_ROLES);
+    const { version, isFull } = this.#pgbouncer;
     const state = {
       process: this.#pgbouncer.id,
       error,
       ...(lockedRoles.length > 0 && { lockedRoles }),
+      ...(version !== undefined && { version }),
+      ...(isFull && { isFull }),
     };
     if (!isDeepStrictEqual(state, this.#state)) await writeState(this.#dir, state);
     this.#state = state;

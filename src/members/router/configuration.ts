@@ -22,7 +22,7 @@ import { ADMIN_DATABASE } from '../../router/index.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
 import { type AddressBook, knownIps } from '../../system/addresses.ts';
 import { parseRule } from '../../engine/hba-rule.ts';
-import { pgBouncerRules } from '../../engine/pgbouncer-rules.ts';
+import { isTrustingTcp, pgBouncerRules } from '../../engine/pgbouncer-rules.ts';
 import { pgBouncerConnections } from '../../manifest/connections.ts';
 import { groupsBehind, routedRules, takeCertificate } from '../../engine/routed-rules.ts';
 import { relaysOf } from '../../manifest/access.ts';
@@ -174,11 +174,7 @@ function pgBouncerConfig(
         .map(parseRule)
         .some(({ type, method }) => type === 'local' && !/^(scram|md5)/.test(method)),
       prefersTls: rules.length > 0,
-      ...(rules
-        .map(parseRule)
-        .some(({ type, method }) => type !== 'local' && method === 'trust') && {
-        mayBeTrusted: true,
-      }),
+      ...(rules.some(isTrustingTcp) && { mayBeTrusted: true }),
       replicationUser: secrets.replication.user,
     },
   };

@@ -166,7 +166,7 @@ export class RouterRunner {
     const ports = this.#ports === null ? {} : { ports: this.#ports };
     const serving =
       this.#wanted.kind === 'pgbouncer' ? this.#pgBouncer?.process : this.#own.process?.id;
-    const lockedRoles = this.#pgBouncer?.lockedRoles;
+    const { lockedRoles, version, isFull } = this.#pgBouncer ?? {};
     const unchecked = this.#isUnchecked && { unchecked: true as const };
     return {
       group,
@@ -177,6 +177,8 @@ export class RouterRunner {
       ...unchecked,
       ...(this.#tenure !== undefined && { tenure: this.#tenure }),
       ...(lockedRoles && { lockedRoles }),
+      ...(version !== undefined && { version }),
+      ...(isFull && { isFull }),
     };
   }
 

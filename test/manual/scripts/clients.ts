@@ -15,7 +15,8 @@ export const sitting: Sitting = {
       given: `for i in 1 2 3 4; do ip address add 10.0.0.$i dev lo; done
         echo '${MANIFEST}' >pgorbit.yaml`,
       notes: [
-        { at: 'pgbouncer: true', addTo: ['pgorbit.yaml'], after: 'pgorbit up' },
+        { at: 'pgbouncer: true', addTo: ['pgorbit.yaml'] },
+        { at: 'cves:', addTo: ['pgorbit.yaml'], after: 'pgorbit up' },
         { at: 'show pools', shows: /cl_waiting/ },
         { at: 'logs', shows: /process up/ },
       ],

@@ -49,6 +49,16 @@ const WORDS: Record<ReasonCode, [en: string, zh: string]> = {
     'a router or PgBouncer on %s accepts no clients',
     '%s 上的路由器或 PgBouncer 不接受客户端',
   ],
+  'pgbouncer-full': ['new clients of PgBouncer on %s wait', '%s 上 PgBouncer 的新客户端正在排队'],
+  'pgbouncer-mode-unwritten': [
+    'PgBouncer pools transactions, but the manifest names no mode',
+    'PgBouncer 使用事务模式，但清单没有写明',
+  ],
+  'pgbouncer-vulnerable': ['PgBouncer on %s has a known hole', '%s 上的 PgBouncer 有已知漏洞'],
+  'pgbouncer-trusted': [
+    'a trust rule lets clients of PgBouncer act as another role',
+    '有 trust 规则可能让 PgBouncer 的客户端冒充其他角色',
+  ],
   'archive-failing': ['WAL is not archived', 'WAL 没有归档'],
   'backup-problem': ['the backups need attention', '备份需要注意'],
   'adoption-problem': ['the adoption needs attention', '迁入外部服务器时遇到问题'],

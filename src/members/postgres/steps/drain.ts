@@ -87,8 +87,7 @@ async function watch(
 ): Promise<void> {
   const { term, spec } = member.orders;
   // Unlike a router, PgBouncer disconnects a client whose transaction is lost.
-  const { awaitsTransactions = role === 'replica' || spec.pgbouncer?.mode === 'transaction' } =
-    member.orders;
+  const { awaitsTransactions = role === 'replica' || spec.pgbouncer !== undefined } = member.orders;
   const began = member.now();
   for (let waited = 0; waited < drainMs + lateMs; waited = member.now() - began) {
     // A failover does not wait for clients.
