@@ -20,8 +20,8 @@ const kindsOf = (proxies: { kind: string }[]): string[] =>
 
 test('the configurations of earlier releases are encoded to the same bytes', () => {
   const files = samplesOf('SUPERVISOR_FILE').map((one) => decode(SUPERVISOR_FILE, one, 'it'));
-  // No sample is that of a coordinator, or has a field of a later release.
-  const all = [...files, { datanodes: [], isShared: false, ...files[0]!, later: [1] }];
+  // No sample has a field of a later release.
+  const all = [...files, { ...files[0]!, later: [1] }];
   for (const file of all)
     expect(JSON.stringify(encodeConfig(decodeConfig(file)))).toBe(JSON.stringify(file));
   expect(kindsOf(all.map(decodeConfig))).toEqual(['coordinator', 'pgbouncer', 'router']);

@@ -23,11 +23,13 @@ const samples = readdirSync(TESTDATA).flatMap((file) =>
 );
 
 describe('the volumes that earlier releases have stored', () => {
-  it('include both kinds, with and without an image', () => {
+  it('include all kinds, with and without an image', () => {
     const found = samples.flatMap(({ spec }) => volumesOf(spec));
     expect(
       new Set(found.map(({ kind, host, size }) => `${kind} ${host} ${size !== null}`)),
-    ).toEqual(new Set(['shared null false', 'shared null true', 'network storage true']));
+    ).toEqual(
+      new Set(['shared null false', 'shared null true', 'network storage true', 'ceph null true']),
+    );
   });
 
   it('are encoded to the same bytes', () => {

@@ -1,6 +1,14 @@
 import { readFileSync } from 'node:fs';
 
-export const COMMITS = ['546ee18', 'e0737a87', '6e4bce50', '766d79d2', 'b3f195a2', '1d956de4'];
+export const COMMITS = [
+  '546ee18',
+  'e0737a87',
+  '6e4bce50',
+  '766d79d2',
+  'b3f195a2',
+  '1d956de4',
+  '3e194bf2',
+];
 
 /**
  * Documents and messages that the release at this commit has written, with each field that
