@@ -59,7 +59,7 @@ const ownSection = ({ user, keyring }: CephPool): string =>
     'debug_ms = 1',
     'rbd_cache = false',
     // Only a primary OSD orders reads with the writes of a client that is being fenced. From Ceph 20
-    // on, this overrides the image's own policy. Earlier releases ignore it.
+    // on, this overrides the image's own policy. Up to Ceph 19, it is ignored.
     'rados_replica_read_policy = default',
     // After a timeout, a write could still arrive behind a later one.
     'rados_osd_op_timeout = 0',
