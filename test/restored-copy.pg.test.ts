@@ -74,6 +74,17 @@ test("a copy does not write to its source's repository, and can't take over whil
   expect(readdirSync(backups)).toHaveLength(1);
 });
 
+test('a restore to latest refuses a running source that is ahead of its archive', async () => {
+  const { pid } = (await source.group()).archive!;
+  process.kill(pid!, 'SIGSTOP');
+  try {
+    await ask(source, 'create table unarchived ()');
+    expect(await source.cli('restore', '--as', 'rescue')).toMatchObject(refused('--accept-loss'));
+  } finally {
+    process.kill(pid!, 'SIGCONT');
+  }
+});
+
 test('where a copy has written earlier, restores and retention refuse to guess', async () => {
   const elsewhere = join(copy.folder, 'backups');
   const { path, backup } = await copy.must<{ path: string; backup: { label: string } }>(
@@ -101,7 +112,9 @@ test("a copy's schedule waits until it takes over, and earlier times still mean 
   await up.stop();
   expect(readdirSync(backups)).toEqual([first]);
 
-  expect(await copy.cli('backup', '--take-over')).toMatchObject({
+  expect(await copy.cli('backup', '--take-over')).toMatchObject(refused('--accept-loss'));
+  expect(readdirSync(backups)).toEqual([first]);
+  expect(await copy.cli('backup', '--take-over', '--accept-loss')).toMatchObject({
     code: 0,
     stderr: expect.stringContaining('the source has later transactions'),
   });

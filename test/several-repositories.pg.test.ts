@@ -134,10 +134,19 @@ test('a repository that is behind is passed over, and a delta restore from it lo
   await restorable(a, b);
 
   // A stopped archiver has no error for 15 seconds, so the restore finds out only after it has
-  // stopped the primary.
+  // stopped the primary. The target is named, because the command would wait for `latest`.
   signal(archiver, 'SIGSTOP');
   await ask('insert into t values (3)');
-  const delta = await cluster.cli('restore', '--in-place', '--delta', '--yes', '--repo', a);
+  const delta = await cluster.cli(
+    'restore',
+    '--in-place',
+    '--delta',
+    '--yes',
+    '--repo',
+    a,
+    '--at',
+    time,
+  );
   signal(archiver, 'SIGCONT');
   expect(delta.stderr).toContain('lacks WAL up to');
   await cluster.waitHealthy();

@@ -86,8 +86,13 @@ async function historiesIn(system: SystemFolder): Promise<TimelineHistory[]> {
  * Makes the writer's history the present one. The caller holds the lock of `system`. Throws
  * PgorbitError `locked` while the former owner archives, and `unsafe` if it has used the writer's
  * timeline numbers.
+ * @param admit may refuse it, after all other checks. It learns whether the owner changes.
  */
-export async function takeOverSystem(system: SystemFolder, writer: Writer): Promise<void> {
+export async function takeOverSystem(
+  system: SystemFolder,
+  writer: Writer,
+  admit?: (changesOwner: boolean) => Promise<void>,
+): Promise<void> {
   const history = await writer.history();
   const [owner, known] = [await readOwner(system), await historiesIn(system)];
   const mine = withAncestors(history);
@@ -116,6 +121,7 @@ export async function takeOverSystem(system: SystemFolder, writer: Writer): Prom
     ? null
     : await system.store.lock(system.key('archive.lock'), 'the change of the owner');
   try {
+    await admit?.(!isOwn);
     const { clusterId } = writer;
     const next: Owner = { format: 1, clusterId, confirmed: history.timeline, takeovers };
     // The lost cluster may still come back.

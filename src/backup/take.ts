@@ -11,7 +11,7 @@ import {
   chooseParent,
   explainRefusal,
 } from './incremental/parent.ts';
-import { leavesBehind } from './left-behind.ts';
+import { doubtAbout } from './left-behind.ts';
 import { noteTimelines } from './origins.ts';
 import { claimSystem, takeOverSystem, type Writer } from './owner.ts';
 import type { Store } from './store.ts';
@@ -25,8 +25,11 @@ export interface TakeOptions {
   store: Store;
   cluster: string;
   clusterId: string;
-  /** Whether this cluster takes the place of the one that has written to the repository so far. */
-  takeOver?: boolean | undefined;
+  /**
+   * Present if this cluster takes the place of the one that has written to the repository so far. It
+   * is called first, with the reason why this cluster may lack commits of that one, and may refuse.
+   */
+  takeOver?: ((doubt: string | null) => Promise<void>) | undefined;
   group: string;
   /** The user needs the REPLICATION attribute. The member may be a standby. */
   source: ArchiveSource;
@@ -40,8 +43,6 @@ export interface TakeOptions {
   bundling?: Bundling | null | undefined;
   /** Called with the label of an interrupted backup that this one continues. */
   onContinue?: (label: string) => void;
-  /** Called after a take-over if the source has committed after the copy was restored. */
-  onLeftBehind?: () => void;
   /** Bytes per second; null for no limit. */
   rate: number | null;
   /** The PostgreSQL settings in the group's manifest. They are stored with the backup. */
@@ -73,7 +74,7 @@ const CONNECT_MS = 10_000;
 export async function takeBackup(
   options: TakeOptions,
 ): Promise<{ system: SystemFolder; info: BackupInfo; reusedBytes: number }> {
-  const { store, cluster, group, source } = options;
+  const { store, cluster, group, source, takeOver } = options;
   const login = { ...source, applicationName: 'pgorbit backup', timeoutMs: CONNECT_MS };
   const { identity, history } = await withSource(login, options.signal, async (client) => {
     const server = await identifyServer(client);
@@ -86,21 +87,14 @@ export async function takeBackup(
     history: () => withSource(login, options.signal, (client) => historyOf(client, identity)),
   };
   // The lock would remove what an interrupted backup of the owner has left.
-  if (options.takeOver !== true) await claimSystem(system, writer);
+  if (takeOver === undefined) await claimSystem(system, writer);
   const held = await system.lock(`a backup of ${cluster}`);
   const signal = AbortSignal.any([options.signal, held.lost]);
   try {
-    if (options.takeOver === true) {
-      // A repository that can't be restored must not keep a cluster from its first backup.
-      const isBehind = await leavesBehind(system, await writer.history()).catch(
-        (error: unknown) => {
-          if (!(error instanceof PgorbitError)) throw error;
-          return false;
-        },
+    if (takeOver !== undefined)
+      await takeOverSystem(system, writer, async (changesOwner) =>
+        takeOver(changesOwner ? await doubtAbout(system, await writer.history()) : null),
       );
-      await takeOverSystem(system, writer);
-      if (isBehind) options.onLeftBehind?.();
-    }
     await noteTimelines(system, options.clusterId, await writer.history());
     const parent =
       options.incremental === null || history === null

@@ -246,7 +246,12 @@ step(
     // Otherwise the folder would count as lost for good, and the new cluster would create it again.
     await writeFile(folder, '');
     cluster = await newMachine();
-    expect(await cluster.must('restore', '--manifest', file, '--take-over')).toMatchObject({
+    const restore = ['restore', '--manifest', file, '--take-over'];
+    expect(await cluster.cli(...restore)).toMatchObject({
+      code: 3,
+      stderr: expect.stringContaining(`may leave later commits behind: ${folder} is left out`),
+    });
+    expect(await cluster.must(...restore, '--accept-loss')).toMatchObject({
       repository: BUCKET,
       notTakenOver: [folder],
     });

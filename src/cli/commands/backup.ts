@@ -32,6 +32,7 @@ interface TakeOptions extends DestinationOptions {
   incremental?: boolean;
   parent?: string;
   takeOver?: boolean;
+  acceptLoss?: boolean;
 }
 
 export const define: Define = (command) => {
@@ -70,7 +71,8 @@ export const define: Define = (command) => {
     .option(
       '--take-over',
       'continue the backups of the lost cluster from which this one was restored',
-    );
+    )
+    .option('--accept-loss', 'with --take-over: also if that cluster has archived later commits');
   command.example(
     'pgorbit backup\npgorbit backup --compress zstd --key-file backup.key --repo /srv/backups\npgorbit backup --repo s3://backups/shop --source replica --rate 50MB\npgorbit backup --incremental --repo /srv/backups',
   );
@@ -90,6 +92,9 @@ export const define: Define = (command) => {
           hint: 'add --incremental, or leave --parent out',
         },
       );
+    const acceptsLoss = options.acceptLoss === true;
+    if (acceptsLoss && options.takeOver !== true)
+      throw new PgorbitError('usage', '--accept-loss needs --take-over', { hint: 'omit it' });
     const incremental = options.incremental === true ? { from: options.parent ?? null } : null;
     const rate = options.rate === undefined ? null : parseSize(options.rate, '--rate');
     const destination = { ...options, zstd: levelOf(options.compress) };
@@ -100,7 +105,7 @@ export const define: Define = (command) => {
         checkpoint,
         incremental,
         rate,
-        takeOver: options.takeOver,
+        takeOver: options.takeOver === true ? { acceptsLoss } : undefined,
       });
       const workers = options.takeOver === true ? await startWorkers(context) : null;
       if (workers?.groups.length) context.out.text(`${workers.message}.\n`);

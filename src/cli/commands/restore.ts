@@ -3,9 +3,10 @@ import { formatTime } from '../../common/units.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 import { beforeOption, jobsOption, storedOptions } from '../backup-options.ts';
 import { discardKept, restoreInPlace, type InPlaceOptions } from '../../control/backup/in-place.ts';
-import { chooseRestore, targetForAgent } from '../../jobs/restore/choose.ts';
+import { chooseRestore, targetForAgent, type Wanted } from '../../jobs/restore/choose.ts';
 import { restoreAs } from '../../control/backup/restore.ts';
 import { restoreManifest } from '../../control/backup/restore-manifest.ts';
+import { awaitSource } from '../../control/backup/running-source.ts';
 import { parseManifest } from '../../control/change/manifest.ts';
 import type { Define } from '../command.ts';
 import { warnOfDrift } from '../../control/observe/declared.ts';
@@ -49,6 +50,10 @@ export const define: Define = (command) => {
     .option(
       '--take-over',
       'with --manifest: take the place of the lost cluster, and resume its backups',
+    )
+    .option(
+      '--accept-loss',
+      'restore to latest, or take over, even if later commits may be left behind',
     )
     .option(
       '-d, --db <name>',
@@ -145,6 +150,18 @@ function checkUse(backup: string, options: Options): void {
     });
 }
 
+function wantedBy(context: Context, backup: string, options: Options): Wanted {
+  const { at: to, timeline, before, acceptLoss = false, takeOver = false } = options;
+  return {
+    backup,
+    to,
+    timeline,
+    before,
+    awaitSource: (parts) =>
+      awaitSource(context, parts, { acceptsLoss: acceptLoss, isLost: takeOver }),
+  };
+}
+
 async function asNewCluster(
   context: Context,
   backup: string,
@@ -152,13 +169,12 @@ async function asNewCluster(
   options: Options,
 ): Promise<void> {
   requireName(cluster, 'cluster', '--as');
-  const { port = null, at: to, timeline, before, db: databases } = options;
-  const { parts, target, mistake } = await chooseRestore(context, options, {
-    backup,
-    to,
-    timeline,
-    before,
-  });
+  const { port = null, db: databases } = options;
+  const { parts, target, mistake } = await chooseRestore(
+    context,
+    options,
+    wantedBy(context, backup, options),
+  );
   const { system, info } = parts[0]!;
   const { status } = await restoreAs(context, {
     parts,
@@ -192,15 +208,13 @@ async function asManifest(
 ): Promise<void> {
   const started = performance.now();
   const manifest = parseManifest(await readManifestFile(context, file));
-  const { at: to, timeline, before, takeOver = false } = options;
+  const { takeOver = false } = options;
   const { status, chosen, notTakenOver } = await restoreManifest(context, options, {
     manifest,
     takeOver,
+    acceptsLoss: options.acceptLoss === true,
     startsWorkers: options.startWorkers === true,
-    backup,
-    to,
-    timeline,
-    before,
+    ...wantedBy(context, backup, options),
   });
   const { parts, target, mistake } = chosen[0]!;
   const { system, info } = parts[0]!;

@@ -13,11 +13,12 @@ import { type Cluster, withCluster } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import { checkedStatus, waitFor } from '../observe/wait.ts';
 import { awaitedAfterSwitch, followSwitch } from '../operate/switch-data.ts';
-import { placeOf } from '../../jobs/repository.ts';
+import { archiveAt, placeOf } from '../../jobs/repository.ts';
 import type { StoredOptions } from '../../jobs/stored.ts';
 import { COPY_TIMEOUT_MS } from '../observe/follow.ts';
 import { activeLibraries, PRELOADED } from '../../engine/extensions.ts';
 import { archivesOf, hasSeveral } from '../../contract/repositories.ts';
+import { awaitArchived } from './running-source.ts';
 
 /** Gets sentences about what will be lost, and throws unless the user agrees. */
 export type Confirm = (consequences: string[]) => Promise<void>;
@@ -27,6 +28,8 @@ export interface InPlaceOptions extends StoredOptions {
   jobs?: number;
   /** Overwrites the files that differ from the backup, and keeps no former data. */
   delta?: boolean;
+  /** Restores to `latest` even if the archive lacks commits of the primary. */
+  acceptLoss?: boolean;
 }
 
 export interface RestoredInPlace {
@@ -92,9 +95,19 @@ export function restoreInPlace(
         : 'the present data are kept aside until `pgorbit restore --discard`',
       ...aboutWorkers(spec.groups[name]!),
     ]);
+    if (action.do === 'begin' && isPresent(wanted!.target)) {
+      const { repository, among } = action.source;
+      const archives = (among?.map(({ to }) => to) ?? [repository]).flatMap(
+        (where) => archiveAt(spec, where, control.cwd, name) ?? [],
+      );
+      await awaitArchived(control, cluster, name, archives, options.acceptLoss === true);
+    }
     return carryOut(control, cluster, name, action);
   });
 }
+
+const isPresent = ({ kind, timeline }: Target): boolean =>
+  kind === 'latest' && timeline === undefined;
 
 function sourceOf(
   { cwd }: Control,

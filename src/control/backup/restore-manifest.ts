@@ -20,6 +20,8 @@ export interface ManifestRestore extends Wanted {
   manifest: Manifest;
   /** Whether the cluster takes the place of its source, and resumes the backups. */
   takeOver: boolean;
+  /** Whether it may do so without commits that a repository may have. */
+  acceptsLoss: boolean;
   startsWorkers: boolean;
 }
 
@@ -52,6 +54,15 @@ export async function restoreManifest(
     if (one.target.kind === 'time' && to !== 'latest') to = textOf(one.asked ?? one.target);
     chosen.push(one);
   }
+  const doubts = new Set(chosen.flatMap((one) => one.doubts ?? []));
+  if (request.takeOver && !request.acceptsLoss && doubts.size > 0)
+    throw new PgorbitError(
+      'unsafe',
+      `this take-over may leave later commits behind: ${[...doubts].join('; ')}`,
+      {
+        hint: 'if a repository is away, bring it back, or name the one to use with --repo; to go on without those commits, add --accept-loss, or name a target with --at',
+      },
+    );
   const manifest = request.takeOver ? request.manifest : asRehearsal(request.manifest);
   manifest.spec.engine.version = majorFor(
     spec,

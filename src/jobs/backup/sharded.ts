@@ -55,6 +55,8 @@ export async function takeSharded(
   const failure = new AbortController();
   const signal = AbortSignal.any([control.signal, failure.signal]);
   const meet = meeting(groups.length, signal, () => markMoment(servers, gtm));
+  // No group is taken over unless all can be.
+  const awaitOthers = meeting(groups.length, signal, async () => undefined);
   control.progress.step(`back up ${groups.join(', ')} to ${request.store.where}`);
   const take = async (group: string, primary: Sql): Promise<StoredBackup> => {
     // switchWal() recognizes the session by this.
@@ -62,6 +64,7 @@ export async function takeSharded(
     return takeOf({ ...control, signal, progress: partOf(control.progress, group) }, cluster, {
       ...request,
       group,
+      takeOver: request.takeOver && { ...request.takeOver, awaitOthers },
       extend: async ({ timeline }) => {
         const point = await meet();
         const until = await switchWal(primary, timeline);

@@ -16,7 +16,9 @@ import type { BackupInfo } from '../../contract/backups.ts';
 import { groupAmong } from '../../decide/cluster/names.ts';
 import { releasedSettings } from '../../engine/extensions.ts';
 
-export interface TakeRequest extends Pick<TakeOptions, 'extend' | 'bundling' | 'takeOver'> {
+export interface TakeRequest extends Pick<TakeOptions, 'extend' | 'bundling'> {
+  /** Present if the cluster takes the place of the one that has written to the repository so far. */
+  takeOver?: { acceptsLoss: boolean; awaitOthers?: () => Promise<void> } | undefined;
   store: Store;
   group: string | undefined;
   /** `primary`, `replica` or a member's name. By default the primary, unless it is damaged. */
@@ -50,6 +52,7 @@ export async function takeOf(
   });
   const superuser = logins.superuser.user;
   const { progress } = control;
+  const { takeOver } = request;
   if (request.source === undefined && member.name !== group.primary)
     progress.warn(`the primary ${group.primary} has a damaged page, so ${member.name} is copied`);
   const note = (page: string | null): Promise<unknown> =>
@@ -65,17 +68,13 @@ export async function takeOf(
       store: request.store,
       cluster: cluster.name,
       clusterId: cluster.id,
-      takeOver: request.takeOver,
+      takeOver: takeOver && ((doubt) => admitTakeOver(control, name, takeOver, doubt)),
       group: name,
       checkpoint: request.checkpoint,
       incremental: request.incremental,
       rate: request.rate,
       bundling: request.bundling,
       onContinue: (label) => progress.note(`this continues the interrupted backup ${label}`),
-      onLeftBehind: () =>
-        progress.warn(
-          `the source has later transactions than this copy in group ${name}, and \`latest\` now leaves them out. \`pgorbit restore --at TIME\`, with a time before this command, reaches them until retention removes them`,
-        ),
       ...(request.extend && { extend: request.extend }),
       source: {
         member: member.name,
@@ -120,6 +119,23 @@ export async function takeOf(
   } finally {
     await sql.close();
   }
+}
+
+async function admitTakeOver(
+  { progress }: Control,
+  group: string,
+  { acceptsLoss, awaitOthers }: NonNullable<TakeRequest['takeOver']>,
+  doubt: string | null,
+): Promise<void> {
+  if (doubt !== null && !acceptsLoss)
+    throw new PgorbitError('unsafe', `in group ${group}, ${doubt}`, {
+      hint: 'to keep them, destroy this cluster, and run `pgorbit restore --manifest FILE --take-over`; to go on without them, add --accept-loss',
+    });
+  await awaitOthers?.();
+  if (doubt !== null)
+    progress.warn(
+      `in group ${group}, ${doubt}, and \`latest\` now leaves them out. \`pgorbit restore --at TIME\`, with a time before this command, reaches them until retention removes them`,
+    );
 }
 
 /**

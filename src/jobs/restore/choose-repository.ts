@@ -26,8 +26,11 @@ import { openPlace, type Selected, type StoredBackup, type StoredOptions } from 
 import { Replaced } from './replaced.ts';
 import { findSharded } from './sharded.ts';
 
-/** `among` has all that can be read if there is a choice of repositories, and is otherwise null. */
-type Attempt<T> = (selected: Selected, among: Store[] | null) => Promise<T>;
+/**
+ * `among` has all that can be read if there is a choice of repositories, and is otherwise null.
+ * `doubts` says why another one may have later commits.
+ */
+type Attempt<T> = (selected: Selected, among: Store[] | null, doubts: string[]) => Promise<T>;
 
 interface Search extends Aim {
   /** The folder that is meant, if the caller knows it. */
@@ -63,7 +66,7 @@ export async function inFirstRepository<T>(
   const place = options.among
     ? { where: '', cluster: wantedCluster, among: options.among }
     : await placeOfBackups(control, options.repo, options.group, true);
-  if (place.among === undefined) return attempt(await openPlace(control, options, place), null);
+  if (place.among === undefined) return attempt(await openPlace(control, options, place), null, []);
 
   progress.step('compare the repositories');
   const whose = { cluster: place.cluster, group: options.group };
@@ -76,8 +79,10 @@ export async function inFirstRepository<T>(
   });
   progress.done();
   if (read.length === 0) throw noneReaches(failed);
-  for (const [where, error] of failed)
-    progress.warn(`${where} is left out, and may have later WAL: ${toReport(error).message}`);
+  const leftOut = [...failed].map(
+    ([where, error]) => `${where} is left out, and may have later WAL: ${toReport(error).message}`,
+  );
+  for (const one of leftOut) progress.warn(one);
 
   let ranking = rankRepositories(read, search);
   const isSharded = read.some((one) => one.isSharded);
@@ -91,18 +96,19 @@ export async function inFirstRepository<T>(
   const { usable, behind } = ranking;
   const refused = new Map<string, unknown>();
   for (const { where, selected } of usable) {
+    const lag = behind.has(where) ? [`${where} is behind: ${behind.get(where)}`] : [];
     try {
       const result = await attempt(
         selected,
         read.map((one) => one.selected.store),
+        search.target === 'latest' ? [...leftOut, ...lag] : [],
       );
       for (const [other, error] of refused)
         progress.note(`${other} can't be used: ${toReport(error).message}`);
       const [first] = read;
       if (first!.where !== where && !refused.has(first!.where) && behind.has(first!.where))
         progress.note(`${first!.where} is behind: ${behind.get(first!.where)}`);
-      if ((search.target === 'latest' || isSharded) && behind.has(where))
-        progress.warn(`${where} is behind: ${behind.get(where)}`);
+      if (search.target === 'latest' || isSharded) for (const one of lag) progress.warn(one);
       progress.note(`the repository is ${where}`);
       return result;
     } catch (error) {

@@ -4,7 +4,7 @@ import { parseTarget } from '../../backup/restore/target.ts';
 import type { Control } from '../../common/control.ts';
 import type { Mark } from '../../contract/backups.ts';
 import { chooseSharded } from './choose-sharded.ts';
-import { findMark } from './marked.ts';
+import { findMark, withLaterCommits } from './marked.ts';
 import type { Parts } from './sharded.ts';
 
 vi.mock('./marked.ts');
@@ -15,7 +15,8 @@ vi.mock('../../backup/restore/restore.ts');
 const TIME = '2026-01-01T12:00:00Z';
 const before = (seconds: number): Mark => ({ at: Date.parse(TIME) - seconds * 1000, groups: {} });
 
-async function choose(to: string, mark: Mark | null, skipped?: Mark) {
+async function choose(to: string, mark: Mark | null, skipped?: Mark, later: string[] = []) {
+  vi.mocked(withLaterCommits).mockResolvedValue(later);
   vi.mocked(findMark).mockResolvedValue({
     found: mark && { mark, parts: [] },
     skipped: skipped === undefined ? null : { mark: skipped, why: 'dn1 is behind' },
@@ -50,4 +51,15 @@ test.each([
 
 test('`--at latest` does not warn of WAL that is still on its way', async () => {
   expect((await choose('latest', before(9), before(4))).warnings).toEqual([]);
+});
+
+test('`latest` has doubts, which refuse a take-over, if archived commits are left out', async () => {
+  expect((await choose('latest', before(9), before(4))).doubts).toEqual([]);
+  expect((await choose('latest', before(60), before(4))).doubts).toEqual([
+    expect.stringContaining('dn1 is behind'),
+  ]);
+  for (const mark of [before(60), null])
+    expect((await choose('latest', mark, undefined, ['dn2'])).doubts).toEqual([
+      expect.stringContaining('dn2 has archived later commits'),
+    ]);
 });

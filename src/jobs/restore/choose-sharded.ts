@@ -7,13 +7,14 @@ import type { Control, Progress } from '../../common/control.ts';
 import { formatMs, formatTime } from '../../common/units.ts';
 import type { Mark } from '../../contract/backups.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { awaitMark, findMark, type Part, type Search } from './marked.ts';
+import { awaitMark, findMark, withLaterCommits, type Part, type Search } from './marked.ts';
 import type { Parts } from './sharded.ts';
 
 interface Choice {
   parts: Part[];
   target: Target;
   asked?: Target;
+  doubts?: string[];
 }
 type Time = Extract<Target, { kind: 'time' }>;
 
@@ -124,14 +125,25 @@ async function atEnd(
   if (!isNamed) for (const { system } of parts) await targetIn(system, 'latest', target);
   if (target.kind === 'end' || target.timeline !== undefined) return ofBackup;
   const { found, skipped, beyondGap } = await findMark(parts, isNamed, target);
-  if (beyondGap !== null) progress.warn(whySkipped(beyondGap));
-  else if (skipped !== null && skipped.mark.at - (found?.mark.at ?? 0) > ARCHIVING_MS)
-    progress.warn(whySkipped(skipped));
-  if (found === null) return ofBackup;
+  const isLongAgo = skipped !== null && skipped.mark.at - (found?.mark.at ?? 0) > ARCHIVING_MS;
+  const missed = beyondGap ?? (isLongAgo ? skipped : null);
+  const later = await withLaterCommits(
+    found?.parts ?? parts,
+    found && found.mark.at + ARCHIVING_MS,
+  );
+  const doubts =
+    missed !== null
+      ? [whySkipped(missed)]
+      : later.map(
+          (group) =>
+            `${group} has archived later commits, but no consistent moment was marked after them`,
+        );
+  for (const one of doubts) progress.warn(one);
+  if (found === null) return { ...ofBackup, doubts };
   progress.note(
     `the last consistent moment that all archives have is ${formatTime(found.mark.at)}`,
   );
-  return atMark(progress, found);
+  return { ...atMark(progress, found), doubts };
 }
 
 const atBackup = (parts: Parts): Choice => ({

@@ -22,7 +22,7 @@ import type { Part } from './marked.ts';
 import { chooseSharded } from './choose-sharded.ts';
 import { findSharded } from './sharded.ts';
 import { formatMs, formatTime } from '../../common/units.ts';
-import { type Selected, type StoredOptions, openSelected } from '../stored.ts';
+import { type Selected, type StoredBackup, type StoredOptions, openSelected } from '../stored.ts';
 import { shardedRefusal } from '../../decide/cluster/undo.ts';
 import type { Mistake } from '../../model/mistake.ts';
 import { aimOf, inFirstRepository, requireReach } from './choose-repository.ts';
@@ -39,6 +39,8 @@ export interface Wanted {
   timeline?: number | undefined;
   /** In place of the last two: the ID of a mistake. */
   before?: string | undefined;
+  /** For the target `latest`: waits for a source that still runs, or refuses this repository. */
+  awaitSource?: ((parts: readonly StoredBackup[]) => Promise<void>) | undefined;
 }
 
 export interface Chosen {
@@ -50,6 +52,8 @@ export interface Chosen {
   asked?: Target;
   /** The one that `before` has named. */
   mistake?: Mistake;
+  /** Why the target `latest` may lack commits that were archived. */
+  doubts?: string[];
 }
 
 /**
@@ -69,27 +73,38 @@ export async function chooseRestore(
     const { parts, target } = await chooseThere(
       { ...control, progress: SILENT },
       selected,
-      wanted,
+      { ...wanted, awaitSource: undefined },
       plain,
     );
     return target.kind === 'time' ? target.ms : Date.parse(parts[0]!.info.stoppedAt);
   };
-  return inFirstRepository(control, options, { ...aim, momentIn }, async (selected, among) => {
-    const chosen = await chooseThere(control, selected, wanted, plain);
-    const part = chosen.parts[0]!;
-    // The newest backup of a sharded cluster stands for its present.
-    const meant =
-      chosen.parts.length > 1 && backup === 'latest' ? (plain ?? chosen.target) : chosen.target;
-    const { read, failed } = await readEach(control, others, options, async (store) => store, true);
-    for (const [where, error] of failed)
-      control.progress.warn(
-        `${where} can't be read, and may know of a cluster that has replaced ${part.info.cluster}: ${toReport(error).message}`,
+  return inFirstRepository(
+    control,
+    options,
+    { ...aim, momentIn },
+    async (selected, among, doubts) => {
+      const chosen = await chooseThere(control, selected, wanted, plain);
+      const part = chosen.parts[0]!;
+      // The newest backup of a sharded cluster stands for its present.
+      const meant =
+        chosen.parts.length > 1 && backup === 'latest' ? (plain ?? chosen.target) : chosen.target;
+      const { read, failed } = await readEach(
+        control,
+        others,
+        options,
+        async (store) => store,
+        true,
       );
-    await refuseReplaced(control, [...(among ?? [selected.store]), ...read], part, meant);
-    for (const one of among === null ? [] : chosen.parts)
-      await requireReach(control, one, one.target ?? chosen.target);
-    return chosen;
-  });
+      for (const [where, error] of failed)
+        control.progress.warn(
+          `${where} can't be read, and may know of a cluster that has replaced ${part.info.cluster}: ${toReport(error).message}`,
+        );
+      await refuseReplaced(control, [...(among ?? [selected.store]), ...read], part, meant);
+      for (const one of among === null ? [] : chosen.parts)
+        await requireReach(control, one, one.target ?? chosen.target);
+      return { ...chosen, doubts: [...doubts, ...(chosen.doubts ?? [])] };
+    },
+  );
 }
 
 /** For a test, which must not pass because another repository is sound. */
@@ -123,12 +138,17 @@ async function chooseThere(
     const { info, target } = await chooseIn(control, system, backup, moment);
     return { parts: [{ system, info }], target, mistake };
   }
-  if (parts !== null) return chooseSharded(control, parts, wanted, plain);
+  const awaitSource = to === 'latest' && timeline === undefined ? wanted.awaitSource : undefined;
+  if (parts !== null) {
+    await awaitSource?.(parts);
+    return chooseSharded(control, parts, wanted, plain);
+  }
   const target =
     plain ??
     (await understand(await chooseInSuccession(store, whose, backup), to, timeline, control));
   const system = await chooseInSuccession(store, whose, backup, target);
   const { info, ...found } = await chooseIn(control, system, backup, target);
+  await awaitSource?.([{ system, info }]);
   return { parts: [{ system, info }], ...found };
 }
 

@@ -1,6 +1,10 @@
 /** Chooses the mark (backup/marks.ts) to which a sharded cluster is restored, and a backup of each group. */
 import { awaitComplete } from '../../backup/archive/complete.ts';
-import { withExactEnd } from '../../backup/archive/end.ts';
+import {
+  endOfLastTransaction,
+  lastTransactionTime,
+  withExactEnd,
+} from '../../backup/archive/end.ts';
 import type { Chain } from '../../backup/chain.ts';
 import { readDescriptions, readTimelines } from '../../backup/holdings.ts';
 import { ifDamaged } from '../../backup/info.ts';
@@ -137,4 +141,25 @@ export async function findMark(
 export async function awaitMark(gtm: StoredBackup, mark: Mark, signal: AbortSignal): Promise<void> {
   const folders = Object.keys(mark.groups).map((group) => folderOf(gtm, group, mark));
   await Promise.all(folders.map((one) => awaitComplete(one, mark.at, signal)));
+}
+
+/**
+ * The groups whose archives have commits that a restore leaves out, or may have them beyond damage.
+ * @param time null for the end of these backups
+ */
+export async function withLaterCommits(
+  parts: readonly StoredBackup[],
+  time: number | null,
+): Promise<string[]> {
+  const hasLater = async ({ system, info }: StoredBackup): Promise<boolean> => {
+    const chain = await chainOf(system, info);
+    if (chain.missing.length > 0) return true;
+    return time === null
+      ? (await endOfLastTransaction(system, info, chain, chain.end)) > parseLsn(info.stopLsn)
+      : ((await lastTransactionTime(system, info, chain, new Map())) ?? 0) > time;
+  };
+  const groups: string[] = [];
+  for (const part of parts)
+    if (await hasLater(part).catch(ifDamaged(true))) groups.push(part.info.group);
+  return groups;
 }
