@@ -274,7 +274,7 @@ describe.skipIf(!isRoot())(
       unmount = cleanUpWith(async () => void (await mustRun('umount', ['-l', volume])));
       const [key, wal] = [join(folder, 'backup.key'), join(folder, 'wal')];
       await cluster.must('backup', 'keygen', key);
-      const backup = `{ to: ${join(folder, 'backups')}, compression: zstd, key_file: ${key} }`;
+      const backup = `{ to: ${join(folder, 'backups')}, compression: zstd, key_file: ${key}, full: never }`;
       const settings = { ...SETTINGS, summarize_wal: 'on', autovacuum: 'off' };
       await cluster.up(
         sharedManifest({ version: 18, firstPort, volume, replicas: 1, hosts: 1, settings }).replace(
@@ -354,7 +354,7 @@ groups:
   main:
     storage: local
     wal: ${folder}/wal
-    backup: { to: ${folder}/backups, compression: zstd }
+    backup: { to: ${folder}/backups, compression: zstd, full: never }
     settings: { max_wal_size: 8GB, wal_keep_size: 8GB, summarize_wal: on }
     members: { n1: { role: primary, port: ${firstPort + 20}, path: ${disk}/n1 } }
 `);

@@ -18,7 +18,7 @@ hosts: { h1: { address: 127.0.0.1, port: ${cluster.firstPort} } }
 groups:
   main:
     storage: local
-    backup: { to: ${repository}, ${backup} }
+    backup: { to: ${repository}, full: never, ${backup} }
     members: { n1: { role: primary, port: ${cluster.firstPort + 20} } }
 `;
 

@@ -34,7 +34,7 @@ describe.each(onVersion(18))(
       });
       const key = join(folder, 'backup.key');
       await cluster.must('backup', 'keygen', key);
-      const backup = `{ to: ${join(folder, 'backups')}, compression: zstd, key_file: ${key} }`;
+      const backup = `{ to: ${join(folder, 'backups')}, compression: zstd, key_file: ${key}, full: never }`;
       await cluster.up(manifest.replace('    members:', `    backup: ${backup}\n$&`));
       await note('a');
       await backUp();

@@ -164,7 +164,9 @@ test(
     );
     if (RELEASE !== undefined)
       for (const one of [source, spare]) await install(one, await buildRelease(RELEASE));
-    const backup = `{ to: ${life.repository}, compression: zstd }`;
+    // Earlier releases take no backups without `full`.
+    const byHand = RELEASE === undefined ? ', full: never' : '';
+    const backup = `{ to: ${life.repository}, compression: zstd${byHand} }`;
     await source.up(quorumManifest({ firstPort: source.firstPort, backup }));
     await askMember(source, 'create table t (n serial, note text)');
     await life.commit();

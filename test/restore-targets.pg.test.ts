@@ -27,7 +27,7 @@ groups:
   main:
     storage: shared
     volume: main
-    backup: { to: ${repository}, compression: zstd${more} }
+    backup: { to: ${repository}, compression: zstd, full: never${more} }
     members: { n1: { role: primary, port: ${cluster.firstPort + 20} } }
 `;
 
@@ -39,13 +39,13 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.destroy());
 
-test('an archive without a schedule is restorable from its first backup on', async () => {
+test('an archive without a schedule is degraded until its first backup', async () => {
   await expect.poll(async () => (await cluster.group()).restorable).toBe(false);
   const { code, stdout } = await cluster.cli('status', '--check');
-  expect([code, stdout]).toEqual([0, expect.stringContaining('nothing can be restored')]);
+  expect([code, stdout]).toEqual([1, expect.stringContaining('nothing can be restored')]);
   await write('first');
   first = await backUp();
-  await expect.poll(async () => (await cluster.group()).restorable).toBe(true);
+  await expect.poll(() => cluster.group()).toMatchObject({ state: 'healthy', restorable: true });
   expect((await cluster.cli('status')).stdout).toMatch(/restorable from [\d :.-]+\+05:30/);
 });
 

@@ -105,7 +105,7 @@ test("a copy's schedule waits until it takes over, and earlier times still mean 
   const [first] = readdirSync(backups);
   const file = join(copy.folder, 'continued.yaml');
   const manifest = readFileSync(join(copy.home, 'test', 'manifest.yaml'), 'utf8');
-  const schedule = `backup: { to: ${repository}, bundle: true, keep: { days: 1 } }`;
+  const schedule = `backup: { to: ${repository}, bundle: true, full: never, keep: { days: 1 } }`;
   writeFileSync(file, manifest.replace('storage: local', `storage: local\n    ${schedule}`));
   const up = copy.start(['up', file]);
   await expect.poll(async () => (await copy.group()).reason).toContain('another cluster');

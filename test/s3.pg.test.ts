@@ -54,7 +54,7 @@ groups:
     cluster = await TestCluster.open({ env });
     cleanup.push(() => cluster.destroy());
     await cluster.must('backup', 'keygen', key);
-    await cluster.up(manifest(''));
+    await cluster.up(manifest('full: never'));
     await askMember(cluster, 'create table t as select generate_series(1, 300000) as n');
   });
 
@@ -117,7 +117,7 @@ groups:
     await expect
       .poll(pruned, { timeout: 120_000 })
       .toContainEqual(expect.stringContaining('-full'));
-    await cluster.up(manifest(''));
+    await cluster.up(manifest('full: never'));
     expect(await cluster.must('backup', 'verify', pinned)).toMatchObject({ sound: true });
     expect((await cluster.group()).backups).toMatchObject({ errors: [] });
   });

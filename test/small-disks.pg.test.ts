@@ -140,7 +140,7 @@ hosts: { h1: { address: 127.0.0.1, port: ${firstPort} } }
 groups:
   main:
     storage: local${hasWal ? `\n    wal: ${walRoot}` : ''}
-    backup: { to: ${folder}/backups${random(2) === 0 ? ', compression: zstd' : ''} }
+    backup: { to: ${folder}/backups, full: never${random(2) === 0 ? ', compression: zstd' : ''} }
     settings: { shared_buffers: 16MB, autovacuum: off, summarize_wal: on }
     members:
       n1: { role: primary, port: ${firstPort + 20} }
@@ -216,7 +216,7 @@ hosts: { h1: { address: 127.0.0.1, port: ${firstPort} } }
 groups:
   main:
     storage: local
-    backup: { to: ${folder}/backups }
+    backup: { to: ${folder}/backups, full: never }
     settings: { shared_buffers: 16MB }
     members:
       n1: { role: primary, port: ${firstPort + 20} }

@@ -33,7 +33,7 @@ groups:
     storage: local
     commit: quorum
     router: { hosts: [h3], rw: ${port + 20}, ro: ${port + 21}, split: ${port + 22} }
-    backup: { to: ${join(folder, 'backups')}, compression: zstd }
+    backup: { to: ${join(folder, 'backups')}, compression: zstd, full: never }
     members:
       n1: { host: h1, role: primary, port: ${port + 11} }
       n2: { host: h2, role: replica, port: ${port + 12} }

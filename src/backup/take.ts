@@ -14,8 +14,9 @@ import {
 import { doubtAbout } from './left-behind.ts';
 import { noteTimelines } from './origins.ts';
 import { claimSystem, takeOverSystem, type Writer } from './owner.ts';
-import type { Store } from './store.ts';
+import type { Held, Store } from './store.ts';
 import { SystemFolder } from './repository.ts';
+import { sleep } from '../system/lifecycle.ts';
 import type { Lsn } from '../system/lsn.ts';
 import type { WalPoint } from '../wal/history.ts';
 import { identifyServer } from '../wal/receive.ts';
@@ -41,6 +42,9 @@ export interface TakeOptions {
   incremental: { from: string | null } | null;
   /** Without this, the backup consists of plain files, unless the repository is encrypted. */
   bundling?: Bundling | null | undefined;
+  isScheduled?: boolean | undefined;
+  /** Called if another backup has to wait for a scheduled one. */
+  onWait?: () => void;
   /** Called with the label of an interrupted backup that this one continues. */
   onContinue?: (label: string) => void;
   /** Bytes per second; null for no limit. */
@@ -63,6 +67,25 @@ export interface TakeOptions {
 }
 
 const CONNECT_MS = 10_000;
+const SCHEDULED = 'a scheduled backup';
+const POLL_MS = 1_000;
+
+/** A scheduled backup begins unasked, for example after `up`, and must not fail the next command. */
+async function lockFor(
+  system: SystemFolder,
+  { cluster, isScheduled, onWait, signal }: TakeOptions,
+): Promise<Held> {
+  if (isScheduled === true) return system.lock(SCHEDULED);
+  for (; ; await sleep(POLL_MS, signal)) {
+    signal.throwIfAborted();
+    try {
+      return await system.lock(`a backup of ${cluster}`);
+    } catch (error) {
+      if (!hasCode(error, 'locked') || error.subject !== SCHEDULED) throw error;
+      onWait?.();
+    }
+  }
+}
 
 /**
  * Resolves when the backup is complete and durable in the repository. If it fails, no incomplete
@@ -88,7 +111,7 @@ export async function takeBackup(
   };
   // The lock would remove what an interrupted backup of the owner has left.
   if (takeOver === undefined) await claimSystem(system, writer);
-  const held = await system.lock(`a backup of ${cluster}`);
+  const held = await lockFor(system, options);
   const signal = AbortSignal.any([options.signal, held.lost]);
   try {
     if (takeOver !== undefined)

@@ -60,6 +60,8 @@ const FEATURES = {
   'consent-to-losses': '0.7.0',
   /** The key came with 0.5.0, which has another default mode, and accepts unsafe versions. */
   pgbouncer: '0.7.0',
+  /** `backup` without `full` has a schedule, and `full: never` has none. */
+  'default-schedule': '0.7.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

@@ -73,6 +73,18 @@ describe('`backup`', () => {
     ]);
   });
 
+  it('tells the default schedule from a written one and from none', () => {
+    const specs = ['', ', full: daily 02:30', ', full: never'].map((full) =>
+      specOf(`backup: { to: /repo${full} }`),
+    );
+    const before = specOf('archive: /repo');
+    expect(specs.flatMap((spec) => diffSpecs(before, spec).map(({ after }) => after))).toEqual([
+      'daily 02:30 (default)',
+      'daily 02:30',
+      'never',
+    ]);
+  });
+
   it('is changed key by key', () => {
     const before = specOf('archive: /repo');
     const after = specOf('backup: { to: /repo, full: every 6h, keep: { weekly: 4, days: 7 } }');
@@ -124,7 +136,10 @@ describe('`backup` as a list', () => {
     ['backup: [{ to: "s3://bucket/a/x" }, { to: "s3://bucket/a" }]', 'inside the other'],
     ['backup: { to: "s3://bk/a" }', 'the name of the bucket is not valid'],
     ['backup: [{ to: /a }, { to: "ftp://b" }]', 'neither a folder nor'],
-    ['backup: [{ to: /a }, { to: /b, incremental: every 1d }]', 'without a schedule for full'],
+    [
+      'backup: [{ to: /a }, { to: /b, full: never, incremental: every 1d }]',
+      'without a schedule for full',
+    ],
     ['backup: [{ to: /a }, { to: /b, archive: { hosts: [h2] } }]', 'no member on host `h2`'],
     ['archive: /a, backup: [{ to: /a }, { to: /b }]', 'WAL is archived to each'],
     ['backup: { to: /a, archive: { flush: 2s } }', 'only the entries of a list'],

@@ -100,11 +100,11 @@ function* checkEntry(
       `incremental backups need PostgreSQL ${INCREMENTAL_SINCE} or later, and this is ${version}`,
       'only `full`',
     );
-  if (backup.full === null && valueAt(raw, [...at, 'full']) === undefined)
+  if (backup.byHand === true)
     yield inKey(
       [...at, 'incremental'],
       'without a schedule for full backups, each backup would depend on all earlier ones for ever',
-      'also `full`, such as `full: sunday 02:30`',
+      'a schedule for `full`, such as `full: sunday 02:30`',
     );
   for (const { name, settings } of Object.values(spec.groups))
     if (name === group.name || group.sharding?.datanodes.includes(name))

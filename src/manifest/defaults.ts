@@ -65,7 +65,12 @@ export const ROUTER: Required<
  */
 export const ARCHIVE = { flushMs: 1_000, objectStoreFlushMs: 10_000 };
 
-export const BACKUP = { timezone: 'UTC', source: 'replica', zstdLevel: 3 } as const;
+export const BACKUP = {
+  full: 'daily 02:30',
+  timezone: 'UTC',
+  source: 'replica',
+  zstdLevel: 3,
+} as const;
 
 export const MEMBER: Pick<MemberSpec, 'role' | 'volume' | 'path' | 'source' | 'rate'> = {
   role: 'replica',

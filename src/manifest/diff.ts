@@ -2,6 +2,7 @@
  * Compares the cluster in force with a manifest, and finds changes that are impossible in a running
  * cluster.
  */
+import { hasDefaultSchedule } from './schedule.ts';
 import { pgBouncerFields, portText, routerFields } from './diff-routers.ts';
 import type {
   ClusterSpec,
@@ -472,6 +473,11 @@ export const groupFields = (group: GroupSpec): Record<string, string> => ({
   memory: memoryText(group),
 });
 
+function fullText(backup: GroupSpec['backup']): string {
+  if (backup === undefined) return 'none';
+  return hasDefaultSchedule(backup) ? `${BACKUP.full} (default)` : (backup.full ?? 'never');
+}
+
 const repositoryFields = ({
   archive,
   backup,
@@ -482,7 +488,7 @@ const repositoryFields = ({
     'archive.flush': formatDuration(archive.flushMs),
     'archive.hosts': archive.hosts?.join(', ') ?? 'all',
   }),
-  'backup.full': backup?.full ?? 'none',
+  'backup.full': fullText(backup),
   'backup.incremental': backup?.incremental ?? 'none',
   'backup.timezone': backup?.timezone ?? BACKUP.timezone,
   'backup.source': backup?.source ?? BACKUP.source,

@@ -341,7 +341,9 @@ function backup(value: Mapping, archived: ArchiveSettings | null, baseDir: strin
   const sql = text(verify['sql']);
   return {
     to: to === undefined ? (archived?.to ?? '') : place(to, baseDir),
-    full: scheduleIn(value['full']),
+    ...(value['full'] === 'never'
+      ? { full: null, byHand: true }
+      : { full: scheduleIn(value['full']) }),
     incremental: scheduleIn(value['incremental']),
     timezone: text(value['timezone']) ?? BACKUP.timezone,
     source: value['source'] === 'primary' ? 'primary' : BACKUP.source,

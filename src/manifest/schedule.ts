@@ -1,5 +1,7 @@
 /** Reads the schedules of a manifest, and computes their times. Times are milliseconds since 1970. */
 import { Cron } from 'croner';
+import type { BackupSettings } from '../model/spec.ts';
+import { BACKUP } from './defaults.ts';
 import { parseDuration } from './units.ts';
 
 export const SCHEDULE_FORMS =
@@ -118,3 +120,10 @@ export function doubtAbout(timezone: string): string | null {
   const { timeZone } = new Intl.DateTimeFormat('en', { timeZone: timezone }).resolvedOptions();
   return `\`timezone: ${timezone}\` is ambiguous, and is read as ${timeZone}`;
 }
+
+/** When full backups are taken; null if only by hand. */
+export const fullSchedule = ({ full, byHand }: BackupSettings): string | null =>
+  byHand === true ? null : (full ?? BACKUP.full);
+
+export const hasDefaultSchedule = ({ full, byHand }: BackupSettings): boolean =>
+  full === null && byHand !== true;

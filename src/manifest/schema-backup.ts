@@ -41,7 +41,11 @@ const BACKUP_KEYS = {
     'a folder, or `s3://BUCKET/PREFIX`',
     'The repository, to which WAL is archived as well. Default: that of `archive`.',
   ).optional(),
-  full: schedule('full backups are taken').optional(),
+  full: checked((text) => text === 'never' || isSchedule(text), `${SCHEDULE_FORMS}; or \`never\``)
+    .describe(
+      `When full backups are taken: ${SCHEDULE_FORMS}. never: only by hand. Default ${BACKUP.full}, as long as there is room.`,
+    )
+    .optional(),
   incremental: schedule('incremental backups are taken (PostgreSQL 17 and later)').optional(),
   timezone: checked(isTimezone, 'the name of a time zone: `Europe/Berlin`, `Asia/Shanghai`')
     .describe(`The time zone of the schedules and of \`keep\`. Default ${BACKUP.timezone}.`)

@@ -55,14 +55,16 @@ export const backupStatus = object({
    * marks, the moment of the oldest backup.
    */
   restorableFrom: textOrNull,
-  /** Set until a sharded cluster with marks has a backup of all its datanodes. That does not degrade it. */
+  /** Set until a sharded cluster with marks has a backup of all its datanodes. */
   awaitsBackup: optional(boolean),
+  /** Set while the backup that is due runs or is about to begin, unless an attempt has failed. */
+  firstAttempt: optional(boolean),
   /** The times between which a sharded cluster can be restored to its marks. */
   marks: optional(marksStatus),
   /** In the past while that backup is due; null without a schedule. */
   next: nullable(object({ kind: word<BackupKind>(), at: text })),
   overdue: boolean,
-  /** Set if the manifest has only `archive`. The state of the backups then does not degrade the group. */
+  /** Set if the manifest has only `archive`. Then only what can be restored counts for the group's health. */
   watchedOnly: optional(boolean),
   /** `progress` is meant for people. */
   running: nullable(

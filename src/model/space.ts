@@ -25,7 +25,7 @@ export interface Need {
   freedBytes?: number;
 }
 
-/** What a temporary copy or a branch leaves free, because members may need it. */
+/** What a temporary copy, a branch or a backup of the default schedule leaves free, because members may need it. */
 export const reserveOf = (totalBytes: number): number => Math.min(totalBytes / 10, 10 * GB);
 
 /** A server that gets its WAL onto a disk has to write on there until its next checkpoints. */
@@ -39,6 +39,7 @@ const SPARE = {
   restore: (bytes) => bytes / 10 + 256 * MB,
   upgrade: (bytes) => bytes / 10 + 256 * MB,
   copy: (_, totalBytes) => reserveOf(totalBytes),
+  backup: (_, totalBytes) => reserveOf(totalBytes),
   undo: (bytes) => Math.min(bytes, GB) + 32 * MB,
   reclone: (bytes) => bytes / 10 + 64 * MB,
   rewind: () => 32 * MB,

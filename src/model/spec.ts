@@ -188,8 +188,11 @@ export type Retention = TypeOf<typeof retention>;
 const backupSettings = object({
   /** The repository, which is also that of `archive`. */
   to: text,
-  /** The schedules; null: no such backups are taken. */
+  /** The schedule; null unless the manifest names one. Read it with fullSchedule(). */
   full: textOrNull,
+  /** Set by `full: never`. */
+  byHand: optional(boolean),
+  /** The schedule; null: no such backups are taken. */
   incremental: textOrNull,
   /** The IANA time zone of the schedules, and of the days, weeks and months of `keep`. */
   timezone: text,

@@ -11,6 +11,7 @@ import {
   volumeSettings,
 } from '../../src/engine/settings.ts';
 import { LOGS } from '../../src/manifest/defaults.ts';
+import { fullSchedule } from '../../src/manifest/schedule.ts';
 import { loadManifest } from '../../src/manifest/load.ts';
 import type { ClusterSpec } from '../../src/model/spec.ts';
 import { stallTimeoutOf } from '../../src/model/stall.ts';
@@ -86,7 +87,7 @@ const sparse = (): object => ({
     main: {
       volume: 'main',
       archive: { to: '/srv/backups' },
-      backup: { full: 'daily 02:30', verify: { schedule: 'daily 04:00', sql: 'select 1' } },
+      backup: { verify: { schedule: 'daily 04:00', sql: 'select 1' } },
       router: {},
       sharding: { datanodes: ['dn1'] },
       members: { main: { role: 'primary' }, other: {} },
@@ -123,6 +124,7 @@ function completed(loaded: ClusterSpec): ClusterSpec {
   group.stallTimeoutMs = stallTimeoutOf(group);
   group.logs ??= LOGS;
   group.reinit ??= 'automatic';
+  group.backup!.full = fullSchedule(group.backup!);
   group.backup!.verify!.database ??= 'postgres';
   delete group.router!.isFitted;
   return spec;

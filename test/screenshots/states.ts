@@ -21,7 +21,7 @@ groups:
     commit: quorum
     router: { rw: ${port(30)}, ro: ${port(31)}, split: ${port(32)} }
     archive: ${backups}
-    backup: { to: ${backups} }
+    backup: { to: ${backups}, full: never }
     members: { ${each((n) => `n${n}: { host: h${n}, role: ${n === 1 ? 'primary' : 'replica'}, port: ${port(20 + n)} }`)} }
 `;
 }

@@ -60,6 +60,14 @@ const COMMAND_MS = 480_000;
  */
 const HEALTHY_S = 300;
 
+/** Whether a group is healthy, or lacks only a backup that the test would have to take by hand. */
+export const isSound = ({ state, reasons = [], backups }: GroupStatus): boolean =>
+  state === 'healthy' ||
+  (state === 'degraded' &&
+    backups?.next === null &&
+    (backups.last === null || backups.watchedOnly === true) &&
+    reasons.every(({ code, severity }) => code === 'backup-problem' || severity === 'notice'));
+
 export class TestCluster {
   /** The folder that contains everything else: the home, the empty HOME, and `volume`. */
   readonly folder: string;
@@ -308,7 +316,7 @@ export class TestCluster {
   }
 
   /**
-   * Waits until every group is healthy and, if `members` is given, has this number of members.
+   * Waits until every group is sound (isSound()) and, if `members` is given, has this number of members.
    * Throws after `timeoutMs`.
    */
   async waitHealthy(
@@ -320,7 +328,7 @@ export class TestCluster {
       if (!(status instanceof Error)) {
         const sound = status.groups.every(
           (group) =>
-            group.state === 'healthy' &&
+            isSound(group) &&
             // The agents may not have noticed a kill yet.
             !group.members.some(({ pid }) => this.#killed.has(pid)) &&
             (options.members === undefined || group.members.length === options.members),

@@ -8,6 +8,7 @@ import { Lab, whyNoLab } from '../../chaos/machines/lab.ts';
 import { fullBuild, needingBuilds } from '../../src/engine/testing/full-builds.ts';
 import type { GroupStatus, MemberStatus, StatusDocument } from '../../src/model/api.ts';
 import { whyNoNetworkVolumes } from '../../src/volume/testing/network.ts';
+import { isSound } from './cluster.ts';
 import { NEW_BIN } from './major-upgrade.ts';
 
 const HOSTS = ['rw', 'ro', 'storage'];
@@ -79,9 +80,10 @@ export async function cut(
   await machine.cli('agent', '--background');
   await expect
     .poll(async () => {
-      const { state, reason: why, restore } = await group();
+      const now = await group();
+      const { reason: why, restore } = now;
       // The report of a machine outlasts it for a moment.
-      return restore === undefined && state === 'healthy' ? psql('select true') : why;
+      return restore === undefined && isSound(now) ? psql('select true') : why;
     }, BY_COMMAND)
     .toBe('t');
 }

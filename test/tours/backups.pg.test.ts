@@ -260,7 +260,7 @@ step('after `backup unpin`, `backup rm` deletes that backup too', async () => {
 });
 
 step('`add backup` gives a schedule to a repository that has none', async () => {
-  await up('source: primary');
+  await up('full: never');
   await cluster.must('add', 'backup', join(cluster.folder, 'backups'));
   await expect
     .poll(async () => (await cluster.group()).backups?.next?.at, WAIT)

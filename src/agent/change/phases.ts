@@ -4,7 +4,13 @@
  */
 import { ofResult } from '../../decide/operation/stored.ts';
 import { proxiesOf } from '../../contract/proxies.ts';
-import { isBroken, missing, pendingLogins, unreadBackups } from '../../decide/cluster/health.ts';
+import {
+  isBroken,
+  missing,
+  pendingLogins,
+  runningBackups,
+  unreadBackups,
+} from '../../decide/cluster/health.ts';
 import { gtmsOf } from '../../decide/cluster/shards.ts';
 import { groupTls, remoteTlsOf } from '../../engine/server-tls.ts';
 import { isAway } from '../../engine/sql.ts';
@@ -28,13 +34,18 @@ import { causeOf, describeTask, requestFor } from './tasks.ts';
 import { lateMembers, lateVotes, VOTES_MS } from './votes.ts';
 import type { Needs } from '../needs.ts';
 
-export type ChangeNeeds = BuildNeeds & Needs<'store' | 'enrolment' | 'tell' | 'log'>;
+export type ChangeNeeds = BuildNeeds &
+  Needs<'store' | 'enrolment' | 'tell' | 'log'> & {
+    operations: { into: (status: StatusDocument) => StatusDocument };
+  };
 
 /** Allows for moving a large table over a slow network. */
 const MOVE_MS = 7 * 24 * 3_600_000;
 /** A drain outlasts a failover: it is tried this often, with this pause, while a server is away. */
 const DRAIN_TRIES = 30;
 const DRAIN_PAUSE_MS = 2_000;
+/** A backup that is due may never begin, for example because the datanode to be removed is broken. */
+const DUE_BACKUP_MS = 15_000;
 
 export interface Attempt {
   signal: AbortSignal;
@@ -73,8 +84,17 @@ export const PHASES: Readonly<Record<ChangePhase, Phase>> = {
   verify: { step: 'wait until every member is healthy', run: verify },
 };
 
-async function drain({ agent, document, signal, progress }: Attempt): Promise<ChangeDocument> {
+async function drain({
+  agent,
+  document,
+  signal,
+  progress,
+  waitedMs,
+}: Attempt): Promise<ChangeDocument | Waiting> {
   const pending = document.pending!;
+  const status = agent.operations.into(await currentStatus(agent));
+  const waiting = runningBackups(status, waitedMs < DUE_BACKUP_MS);
+  if (waiting.length > 0) return { waiting, stuck: false };
   for (let tries = 1; ; tries += 1) {
     const servers = serversOf(agent, await currentStatus(agent));
     try {
@@ -243,7 +263,7 @@ async function verify(attempt: Attempt): Promise<ChangeDocument | Waiting> {
   const late = lateVotes(
     status.agents.filter(({ host }) => Object.hasOwn(specOf(agent).hosts, host)),
   );
-  late.push(...lateMembers(status.groups), ...unreadBackups(status, specOf(agent)));
+  late.push(...lateMembers(status.groups), ...unreadBackups(status));
   late.push(...pendingLogins(status));
   if (late.length > 0 && attempt.waitedMs < VOTES_MS) return { waiting: late, stuck: false };
   const running = document.running!;

@@ -77,6 +77,7 @@ export function assignmentOf(
 /** If the manifest has only `archive`. The only backup is then the first one after a major upgrade. */
 const UNSCHEDULED: Omit<BackupSettings, 'to'> = {
   full: null,
+  byHand: true,
   incremental: null,
   timezone: 'UTC',
   source: 'replica',
@@ -116,6 +117,13 @@ const UNKNOWN: BackupSurvey = {
   next: null,
   test: null,
   nextTest: null,
+};
+
+const UNMARKED: MarksStatus = {
+  from: null,
+  until: null,
+  problem:
+    'the gtm has `archive`, but a sharded cluster needs `backup`, even if with `full: never`',
 };
 
 export class BackupRunner {
@@ -202,13 +210,19 @@ export class BackupRunner {
     const { survey = UNKNOWN, due = null } = this.#known ?? {};
     const now = Date.now();
     const age = survey.last && Math.max(0, now - Date.parse(survey.last.stoppedAt));
-    const isFirstAttempt = this.#task() === 'backup' && !this.#failures.get('backup')?.count;
+    const hasFailed = Boolean(this.#failures.get('backup')?.count);
+    const isFirstAttempt = this.#task() === 'backup' && !hasFailed;
+    // A test restore may keep the backup back for hours.
+    const isAboutToBegin = due !== null && due.at <= now && !hasFailed && this.#task() !== 'test';
+    const { sharding, backup } = this.#wanted.document.spec.groups[this.#options.group]!;
+    const marks = sharding !== undefined && backup === undefined ? UNMARKED : this.#marks;
     return {
       ...survey,
       ageMs: age === null ? null : age - (age % AGE_STEP_MS),
-      ...(this.#marks && !this.#wanted.watchesOnly && { marks: this.#marks }),
+      ...(marks && { marks }),
       running: this.#running,
       overdue: isOverdue(due, isFirstAttempt, now),
+      ...((isFirstAttempt || isAboutToBegin) && { firstAttempt: true }),
       ...(this.#wanted.watchesOnly && { watchedOnly: true }),
       errors: [...this.#failures].map(([task, { error }]) => ({ task, error })),
     };

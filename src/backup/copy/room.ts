@@ -1,4 +1,4 @@
-/** Keeps copies and restores from taking the last space of a file system, which members may need. */
+/** Keeps copies, restores and backups from taking the last space of a file system, which members may need. */
 import { type Advice, leastFree, makeRoom } from '../../model/space.ts';
 import { diskSpace } from '../../system/disk-space.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
@@ -11,7 +11,7 @@ const WATCH_MS = 100;
  * @throws `volume-full`
  */
 export async function watchingRoom<T>(
-  { work, folder, advice }: { work: 'restore' | 'copy'; folder: string; advice: Advice },
+  { work, folder, advice }: { work: 'restore' | 'copy' | 'backup'; folder: string; advice: Advice },
   outer: AbortSignal,
   run: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {

@@ -149,9 +149,9 @@ export async function showRunning(
   status: StatusDocument,
   started: number,
 ): Promise<{ group: string; rw: string | null; ro: string }[]> {
-  // A repository that fails does not hold up the command if the group has another one.
+  // Backups do not hold up the command, nor does a repository that fails if the group has another.
   for (const { code, message } of status.groups.flatMap(({ reasons = [] }) => reasons))
-    if (code === 'archive-failing') context.progress.warn(message);
+    if (code === 'archive-failing' || code === 'backup-problem') context.progress.warn(message);
   const account = await superuserOf(context, status.cluster);
   const uris = clientGroups(status.groups).map((group) => {
     const uri = (endpoint: 'rw' | 'ro'): string =>

@@ -1,12 +1,11 @@
 /** The edit of `pgorbit add backup`. Pure. */
+import { BACKUP } from '../../manifest/defaults.ts';
 import { setEntry, writtenAt } from '../../manifest/edit.ts';
 import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
 import type { NewBackup } from '../../model/requests.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { onlyFollows } from '../adoption/view.ts';
 import { chooseClientGroup } from './names.ts';
-
-const NIGHTLY = 'daily 02:30';
 
 const plain = (repository: string): string => repository.replace(/\/+$/, '');
 
@@ -40,7 +39,7 @@ export function withBackup(
     });
   const at = ['groups', name, 'backup'];
   if (writtenAt(text, at) == null)
-    text = setEntry(text, ['groups', name], 'backup', { to, full: NIGHTLY });
-  else if (backup?.full == null) text = setEntry(text, at, 'full', NIGHTLY);
+    text = setEntry(text, ['groups', name], 'backup', { to, full: BACKUP.full });
+  else if (backup?.full == null) text = setEntry(text, at, 'full', BACKUP.full);
   return keepDays === undefined ? text : setEntry(text, [...at, 'keep'], 'days', keepDays);
 }

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import type { BackupStatus } from '../../model/backups.ts';
+import type { BackupStatus, BackupTask } from '../../model/backups.ts';
 import type { BackupSettings } from '../../model/spec.ts';
+import type { ErrorCode } from '../../system/errors.ts';
 import {
   awaitsArchiver,
   backupTroubles,
@@ -81,7 +82,6 @@ describe('the next backup', () => {
     const now = at('01 12:00');
     for (const taken of [[], [full('01 02:30')]])
       expect(nextBackup(SETTINGS, taken, now, now)).toMatchObject({ kind: 'full', at: now });
-    expect(nextBackup({ ...SETTINGS, full: null, incremental: null }, [], now, now)).toBe(null);
   });
 
   it('waits for the schedule if further backups have not helped', () => {
@@ -110,21 +110,53 @@ it('the job that has been due for longest comes first, unless it is held', () =>
   expect(chooseJob(dueAt, ['test'], 30)).toBe('backup');
 });
 
-it('marks that have stopped degrade a sharded cluster, unless it has never had any', () => {
-  const troubles = (from: string | null, problem: string | null) =>
-    backupTroubles({
-      last: null,
-      errors: [],
-      marks: { from, until: null, problem },
-    } as unknown as BackupStatus);
-  expect(troubles('2026-11-01T00:00:00Z', 'a lock')).toEqual([
-    'no further moment can be marked: a lock',
-  ]);
-  expect([troubles('2026-11-01T00:00:00Z', null), troubles(null, 'no archive')]).toEqual([[], []]);
+it('a `backup` without `full` is nightly and begins at once, unless it is by hand', () => {
+  const [unnamed, now] = [{ ...SETTINGS, full: null, incremental: null }, at('03 12:00')];
+  expect(nextBackup(unnamed, [], now, now)).toMatchObject({ kind: 'full', at: now });
+  expect(nextBackup(unnamed, [full('03 11:00')], null, now)).toMatchObject({ at: at('04 02:30') });
+  expect(nextBackup({ ...unnamed, byHand: true }, [], now, now)).toBeNull();
 });
 
-it('a sharded cluster is degraded by a gap, but not by a datanode that awaits its first backup', () => {
-  const status = { last: {}, restorableFrom: null, errors: [] } as unknown as BackupStatus;
-  expect(backupTroubles(status)).toEqual([expect.stringContaining('no backup can be restored')]);
-  expect(backupTroubles({ ...status, awaitsBackup: true })).toEqual([]);
+describe('a group is degraded', () => {
+  const time = '2026-11-01T00:00:00Z';
+  const last = { label: 'b', kind: 'full', stoppedAt: time, bytes: 1 } as const;
+  const sound = { last, restorableFrom: time, next: { kind: 'full', at: time }, errors: [] };
+  const none = { last: null, restorableFrom: null };
+  const added = { restorableFrom: null, awaitsBackup: true };
+  const unmarked = { marks: { from: null, until: null, problem: 'a lock' } };
+  const failed = (task: BackupTask, code: ErrorCode): Partial<BackupStatus> => ({
+    errors: [{ task, error: { code, message: 'the cause' } }],
+  });
+  it.each<[string, Partial<BackupStatus>, RegExp | null]>([
+    ['not if it can be restored', {}, null],
+    ['not during its first backup', { ...none, firstAttempt: true }, null],
+    [
+      'if that has failed',
+      { ...none, ...failed('backup', 'permission') },
+      /no backup yet.*the cause/,
+    ],
+    ['if that is overdue', { ...none, firstAttempt: true, overdue: true }, /is overdue/],
+    ['without a schedule or a backup', { ...none, next: null }, /run `pgorbit backup`/],
+    ['with only an archive', { ...none, next: null, watchedOnly: true }, /no backup yet/],
+    [
+      'not if that is unread',
+      { ...none, watchedOnly: true, ...failed('look', 'permission') },
+      null,
+    ],
+    ['by a gap', { restorableFrom: null, firstAttempt: true }, /no backup can be restored/],
+    ['by a gap in a mere archive', { restorableFrom: null, watchedOnly: true }, /can be restored/],
+    ['not by one failure of a later backup', failed('backup', 'host-unreachable'), null],
+    ['at once for lack of room', failed('backup', 'volume-full'), /is not taken: the cause/],
+    [
+      'not during the backup of a new datanode',
+      { ...added, ...unmarked, firstAttempt: true },
+      null,
+    ],
+    ['if that backup has failed', { ...added, ...failed('backup', 'internal') }, /all datanodes/],
+    ['if no moment is marked', unmarked, /no further moment can be marked: a lock/],
+  ])('%s', (_, differences, trouble) => {
+    expect(backupTroubles({ ...sound, ...differences } as BackupStatus)).toEqual(
+      trouble === null ? [] : [expect.stringMatching(trouble)],
+    );
+  });
 });

@@ -5,9 +5,10 @@
  * milliseconds since 1970.
  */
 import type { ArchiveStatus } from '../../model/api.ts';
-import { nextTime } from '../../manifest/schedule.ts';
+import { fullSchedule, nextTime } from '../../manifest/schedule.ts';
 import type { BackupKind, BackupStatus, BackupTask } from '../../model/backups.ts';
 import type { BackupSettings } from '../../model/spec.ts';
+import type { ErrorReport } from '../../system/errors.ts';
 
 /** A backup that is further in the future comes from a wrong clock, and must not stop the others. */
 export const CLOCK_TOLERANCE_MS = 600_000;
@@ -37,11 +38,12 @@ export interface DueBackup {
  * @param exposedSince since when none of them leads to the present; null if one does
  */
 export function nextBackup(
-  { full, incremental, timezone }: BackupSettings,
+  settings: BackupSettings,
   taken: readonly Taken[],
   exposedSince: number | null,
   now: number,
 ): DueBackup | null {
+  const [{ incremental, timezone }, full] = [settings, fullSchedule(settings)];
   if (full === null) return null;
   const after = (schedule: string | null, time: number): number =>
     (schedule === null ? null : nextTime(schedule, timezone, time)) ?? Infinity;
@@ -113,24 +115,40 @@ export const retryAfter = (task: BackupTask, failures: number): number =>
 
 /** What is wrong with the backups, one sentence for each fault. The group is degraded by these. */
 export function backupTroubles(status: BackupStatus | undefined): string[] {
-  if (status === undefined || status.watchedOnly === true) return [];
-  const errorOf = (wanted: BackupTask): string | undefined =>
-    status.errors.find(({ task }) => task === wanted)?.error.message;
-  const [cause, unread] = [errorOf('backup'), errorOf('look')];
-  const failure = errorOf('test') ?? status.test?.failure;
-  const { marks } = status;
-  return [
-    ...(unread === undefined ? [] : [`the backups cannot be read: ${unread}`]),
-    ...(status.overdue
-      ? [`the backup of ${status.next?.at} is overdue${cause === undefined ? '' : `: ${cause}`}`]
+  if (status === undefined) return [];
+  const errorOf = (wanted: BackupTask): ErrorReport | undefined =>
+    status.errors.find(({ task }) => task === wanted)?.error;
+  const [cause, unread] = [errorOf('backup'), errorOf('look')?.message];
+  const because = cause === undefined ? '' : `: ${cause.message}`;
+  const { last, next, marks, overdue, firstAttempt = false } = status;
+  const isCutOff = status.restorableFrom === null && (last !== null || unread === undefined);
+  const lacksBackup = isCutOff && (last === null || status.awaitsBackup === true);
+  const isUnprotected = lacksBackup && !firstAttempt && !overdue;
+  const lack = last === null ? 'there is no backup yet' : 'no backup has all datanodes yet';
+  const ofRestores = [
+    ...(isUnprotected
+      ? [
+          `${lack}, so the present can't be restored${next === null ? ': run `pgorbit backup`' : because}`,
+        ]
       : []),
-    ...(status.last !== null && status.restorableFrom === null && status.awaitsBackup !== true
+    ...(isCutOff && !lacksBackup
       ? ['no backup can be restored to the present: see `pgorbit backup verify`']
       : []),
-    // Without `from`, the cluster has not been set up for marks, or awaits its backup.
-    ...(marks?.problem != null && marks.from !== null
+    // Nothing is marked while a datanode is being added, which a backup follows.
+    ...(marks?.problem != null && !(lacksBackup && firstAttempt)
       ? [`no further moment can be marked: ${marks.problem}`]
       : []),
+  ];
+  if (status.watchedOnly === true) return ofRestores;
+  const failure = errorOf('test')?.message ?? status.test?.failure;
+  // Room does not come by itself, so this has no grace.
+  const isRefused = cause?.code === 'volume-full' && !isUnprotected;
+  return [
+    ...(unread === undefined ? [] : [`the backups cannot be read: ${unread}`]),
+    ...(overdue || isRefused
+      ? [`the backup of ${next?.at} is ${overdue ? 'overdue' : 'not taken'}${because}`]
+      : []),
+    ...ofRestores,
     ...(failure == null ? [] : [`the last test restore has failed: ${failure}`]),
   ];
 }

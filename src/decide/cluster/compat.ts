@@ -1,6 +1,7 @@
 /** The keys of the manifest that agents of earlier releases can't read. Pure. */
 import { requireRelease, type Feature, type HostRelease } from '../../contract/release.ts';
-import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
+import { repositoriesOf } from '../../contract/repositories.ts';
+import type { BackupSettings, ClusterSpec, GroupSpec } from '../../model/spec.ts';
 import { newNotifyFiles } from '../notify/targets.ts';
 
 /** Whether a change from `before` to `after` begins to use a key. */
@@ -14,6 +15,9 @@ const inCluster =
 
 const inAnyGroup = (isUsed: (group: GroupSpec) => unknown): IsNew =>
   inCluster(({ groups }) => Object.values(groups).some(isUsed));
+
+const inAnyBackup = (isUsed: (backup: BackupSettings) => unknown): IsNew =>
+  inAnyGroup((group) => repositoriesOf(group).some(({ backup }) => backup && isUsed(backup)));
 
 /** For a key that counts again in each group that gets it. */
 const inEachGroup =
@@ -53,6 +57,12 @@ const KEYS: readonly [key: string, Feature, IsNew][] = [
   ['logs', 'memory-and-logs', inEachGroup('logs')],
   ['read_except', 'read-except', inAnyGroup((one) => one.databases?.some((db) => db.readExcept))],
   ['notify', 'notify', inCluster((spec) => spec.notify)],
+  ['full: never', 'default-schedule', inAnyBackup((one) => one.byHand)],
+  [
+    'incremental` without `full',
+    'default-schedule',
+    inAnyBackup((one) => one.full === null && one.incremental),
+  ],
   ['ca_file', 'notify-ca', (was, now) => newNotifyFiles(was, now).some((file) => file.caFile)],
 ];
 

@@ -68,7 +68,11 @@ export function missing(
     const early = archives.find(({ state, error }) => state !== 'streaming' && !error);
     // A repository that fails holds up no change while another one gets the WAL.
     const isSpared = archives.some(({ state, error }) => state === 'streaming' && !error);
-    const { state } = healthOf(groupReasons(group).filter(({ code }) => !OF_PGBOUNCER.has(code)));
+    const { state } = healthOf(
+      groupReasons(group).filter(
+        ({ code }) => !OF_PGBOUNCER.has(code) && code !== 'backup-problem',
+      ),
+    );
     if (early !== undefined && (state === 'healthy' || isSpared))
       return [
         `the archiver of group ${wanted.name}${hasSeveral(group) ? ` for ${early.to}` : ''} is ${early.state}`,
@@ -97,20 +101,41 @@ export function unarchivedTimelines({ groups }: StatusDocument): string[] {
   });
 }
 
-/** Lists the repositories of scheduled backups that get WAL, but whose first reading has not ended. */
-export function unreadBackups(status: StatusDocument, spec: ClusterSpec): string[] {
+/** Lists the repositories that get WAL, but whose first reading has not ended. */
+export function unreadBackups(status: StatusDocument): string[] {
   if (onlyFollows(status)) return [];
-  return status.groups.flatMap((group) => {
-    const scheduled = new Set(
-      repositoriesOf(spec.groups[group.name]).map(({ backup }) => backup?.to),
-    );
-    return repositoriesOf(group).flatMap(({ archive, backups }) =>
-      archive?.state === 'streaming' && scheduled.has(archive.to) && backups === undefined
+  // The backups of a datanode are parts of those of its gtm.
+  const datanodes = new Set(status.groups.flatMap(({ sharding }) => sharding?.datanodes ?? []));
+  return status.groups.flatMap((group) =>
+    repositoriesOf(group).flatMap(({ archive, backups }) =>
+      archive.state === 'streaming' && !datanodes.has(group.name) && backups === undefined
         ? `the backups of group ${group.name} in ${archive.to} have not been read yet`
         : [],
-    );
-  });
+    ),
+  );
 }
+
+/**
+ * Lists the backups that the removal of a datanode would make fail.
+ * @param withDue whether one counts that has yet to begin
+ */
+export const runningBackups = (
+  { groups, operations = [] }: StatusDocument,
+  withDue: boolean,
+): string[] =>
+  groups.flatMap((group) => {
+    const isAnnounced = operations.some(
+      (one) => one.kind === 'backup' && (one.group ?? group.name) === group.name,
+    );
+    const isScheduled = repositoriesOf(group).some(
+      ({ backups }) =>
+        ['full', 'incremental'].includes(backups?.running?.task ?? '') ||
+        (withDue && backups?.firstAttempt === true),
+    );
+    return group.sharding !== undefined && (isAnnounced || isScheduled)
+      ? `the backup of group ${group.name} has to end first`
+      : [];
+  });
 
 /** Lists the members and routers whose first login in their present state has no result yet. */
 export const pendingLogins = ({ groups }: Pick<StatusDocument, 'groups'>): string[] =>

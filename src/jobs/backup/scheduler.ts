@@ -330,6 +330,7 @@ export class Scheduler {
       due,
       // A replica's backup may end before the WAL that is missing.
       needsPrimary: this.#exposedSince !== null && this.#known!.coverage.usable.length > 0,
+      lastFull: this.#known!.coverage.usable.findLast(({ kind }) => kind === 'full'),
       noteCheck: async (check) => this.#tell({ check }),
     });
     const { label, source } = infos[0]!;

@@ -16,7 +16,7 @@ import type { BackupInfo } from '../../contract/backups.ts';
 import { groupAmong } from '../../decide/cluster/names.ts';
 import { releasedSettings } from '../../engine/extensions.ts';
 
-export interface TakeRequest extends Pick<TakeOptions, 'extend' | 'bundling'> {
+export interface TakeRequest extends Pick<TakeOptions, 'extend' | 'bundling' | 'isScheduled'> {
   /** Present if the cluster takes the place of the one that has written to the repository so far. */
   takeOver?: { acceptsLoss: boolean; awaitOthers?: () => Promise<void> } | undefined;
   store: Store;
@@ -74,6 +74,8 @@ export async function takeOf(
       incremental: request.incremental,
       rate: request.rate,
       bundling: request.bundling,
+      isScheduled: request.isScheduled,
+      onWait: () => progress.detail('waiting for a scheduled backup'),
       onContinue: (label) => progress.note(`this continues the interrupted backup ${label}`),
       ...(request.extend && { extend: request.extend }),
       source: {

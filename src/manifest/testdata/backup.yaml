@@ -9,7 +9,7 @@ groups:
   elsewhere:
     storage: local
     archive: /srv/wal
-    backup: { to: /srv/backups, incremental: daily 02:30, keep: { day: 14 } }
+    backup: { to: /srv/backups, incremental: daily 02:30, keep: { day: 14 }, full: never }
     settings: { summarize_wal: off }
     sharding: { datanodes: [dn1] }
     members: { n2: primary }

@@ -25,8 +25,9 @@ export interface Moment {
   activity: string;
 }
 
+const IDLE_MS = 55;
 /** The servers themselves end the wait of commits within 100 ms, also if this process stalls. */
-const BEGIN = `begin; set local lock_timeout = '40ms'; set local idle_in_transaction_session_timeout = '55ms'`;
+const BEGIN = `begin; set local lock_timeout = '40ms'; set local idle_in_transaction_session_timeout = '${IDLE_MS}ms'`;
 /** A commit may wait for voters. A second one beside it would only take another connection. */
 const COMMIT = { timeoutMs: 3_600_000 };
 
@@ -55,6 +56,8 @@ const HOLDERS = `select format('process %s of role %s in database %s', pid, usen
   where relation = $1::regclass and datname = current_database() and granted and mode <> 'AccessShareLock'
     and state_change < now() - interval '1 s'`;
 const LOCK_NOT_AVAILABLE = '55P03';
+/** no_active_sql_transaction, idle_in_transaction_session_timeout */
+const LOCK_LOST = new Set(['25P01', '25P03']);
 const SNAPSHOT = 'select pg_current_snapshot()::text as snapshot';
 
 const positionQuery = (listed: string): string => `
@@ -125,7 +128,17 @@ class DecisionLocks {
 
   /** A savepoint fails in a session that has been opened again, and so has lost its lock. */
   release(): Promise<unknown> {
-    return this.#each(({ sql, table }) => table && sql.query('savepoint held; rollback'));
+    return this.#each(async ({ sql, table }) => {
+      try {
+        if (table !== null) await sql.query('savepoint held; rollback');
+      } catch (cause) {
+        if (!LOCK_LOST.has(errnoOf(cause) ?? '')) throw cause;
+        throw new Error(
+          `${this.#node.name} has let commits go on before all primaries had answered, which may take only ${IDLE_MS} ms: a machine or the network is too slow`,
+          { cause },
+        );
+      }
+    });
   }
 
   /** A session that has come and gone is counted before it disappears from pg_stat_activity. */

@@ -1,4 +1,5 @@
 /** The backups of a group, and the times to which they lead. */
+import { fullSchedule } from '../../../manifest/schedule.ts';
 import * as z from 'zod';
 import type { Cluster } from '../../../common/client/cluster.ts';
 import { whyNotInPlace } from '../../../decide/cluster/restore.ts';
@@ -36,7 +37,7 @@ async function read(cluster: Cluster, own: string, group: string): Promise<Omit<
         keyFile: archive?.packing?.keyFile ?? null,
         schedule: backup
           ? {
-              full: backup.full,
+              full: fullSchedule(backup),
               incremental: backup.incremental,
               timezone: backup.timezone,
               keep: backup.keep,
