@@ -224,6 +224,8 @@ step('without the folder, `restore --in-place --delta` reads the bucket', async 
 step(
   'all machines are lost, and `restore --manifest` has all commits from the folder',
   async () => {
+    // A take-over is refused if one repository goes further than the other.
+    await archived(NEAR, FAR);
     await loseAll(cluster);
     takeBucket();
     cluster = await newMachine();
