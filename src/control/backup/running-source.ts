@@ -13,7 +13,7 @@ import { archiveAt } from '../../jobs/repository.ts';
 import type { StoredBackup } from '../../jobs/stored.ts';
 import type { GroupStatus, RepositoryStatus } from '../../model/api.ts';
 import type { ArchiveSettings } from '../../model/spec.ts';
-import { PgorbitError } from '../../system/errors.ts';
+import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { parseLsn } from '../../system/lsn.ts';
 import { until } from '../../system/wait.ts';
 
@@ -49,10 +49,9 @@ export async function awaitSource(
     return true;
   };
   const hasAsked = await withNamedCluster(control, info.cluster, ask).catch((error: unknown) => {
-    // The source may be on other machines, or its agents may not answer.
-    if (error instanceof PgorbitError && error.code !== 'unsafe' && !control.signal.aborted)
-      return false;
-    throw error;
+    if (hasCode(error, 'unsafe') || control.signal.aborted) throw error;
+    // The source may be on other machines, or too damaged to answer.
+    return false;
   });
   if (!hasAsked && !isLost) await awaitArchivers(control, parts);
 }
