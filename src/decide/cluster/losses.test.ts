@@ -23,6 +23,7 @@ test.for([
     'ends the backups and the archiving of group main to /b',
   ],
   [`backup: ${A}`, 'archive: { to: /a }', 'ends the scheduled backups of group main to /a'],
+  ['backup: { to: /a }', 'backup: { to: /a, full: never }', 'ends the scheduled backups'],
   ['archive: { to: /a }', '', 'ends the archiving of group main to /a'],
 ] as const)('a change from `%s` to `%s` is a loss', ([before, after, loss]) => {
   expect(lossesOf(specOf(before), specOf(after))).toEqual([expect.stringContaining(loss)]);
@@ -30,6 +31,7 @@ test.for([
 
 test.for([
   ['commit: async', 'commit: quorum'],
+  [`backup: ${A}`, 'backup: { to: /a }'],
   ['archive: { to: /a }', `backup: ${A}`],
   [`backup: ${A}`, `backup: [${B}, ${A}]`],
   [`backup: ${A}`, 'backup: { to: /a, full: daily 04:00 }'],

@@ -1,5 +1,6 @@
 /** What a change of the manifest gives up, and so needs a person's yes for. Pure. */
 import { repositoriesOf, repositoryAt } from '../../contract/repositories.ts';
+import { fullSchedule } from '../../manifest/schedule.ts';
 import type { ClusterEdit } from '../../model/api.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -30,12 +31,15 @@ const deletedStandbys = (was: GroupSpec, now: GroupSpec): string[] =>
     .filter(({ name, role }) => role === 'standby' && !Object.hasOwn(now.members, name))
     .map(({ name }) => `this deletes the standby ${name} of group ${was.name}, with its data`);
 
+const isScheduled = (backup: GroupSpec['backup']): boolean =>
+  backup !== undefined && fullSchedule(backup) !== null;
+
 const endedBackups = (was: GroupSpec, now: GroupSpec): string[] =>
   repositoriesOf(was).flatMap(({ archive: { to }, backup }) => {
     const kept = repositoryAt(now, to);
     if (kept === undefined)
       return `this ends the ${backup ? 'backups and the ' : ''}archiving of group ${was.name} to ${to}`;
-    return backup?.full != null && kept.backup?.full == null
+    return isScheduled(backup) && !isScheduled(kept.backup)
       ? `this ends the scheduled backups of group ${was.name} to ${to}`
       : [];
   });
