@@ -6,7 +6,9 @@ import { ROOT } from './support/built.ts';
 import type { TestCluster } from './support/cluster.ts';
 import { connectTo, drop, targetsOf, type Target } from './support/connect.ts';
 import { ask } from './support/first-value.ts';
+import { lose } from './support/majority-lost.ts';
 import { OLD_BIN } from './support/old-servers.ts';
+import { ANY_VERSION } from './support/pgbouncer.ts';
 import { buildRelease, install, missingRelease } from './support/releases.ts';
 import { Tour, WAIT } from './tours/tour.ts';
 
@@ -25,7 +27,7 @@ const ALL = [
 ];
 
 let cluster: TestCluster;
-const [name, hosts] = ['test', [1, 2, 3]];
+let [name, hosts] = ['test', [1, 2, 3]];
 /** The superuser, on the server's own port. */
 let server: Target;
 
@@ -99,4 +101,21 @@ step('that also holds if the next role has no password', async () => {
     .toMatch(ENDED);
   drop(former);
   await expect.poll(() => ask(pooled(), 'select 1'), WAIT).toBe('1');
+});
+
+step('a `promote --take-over` is not refused, and keeps the mode', async () => {
+  await lose(cluster, 'h2', 'h3');
+  await cluster.must('promote', 'n1', '--as', 'heir', '--force', '--take-over', '--yes');
+  [name, hosts] = ['heir', [1]];
+  await expect.poll(reasons, WAIT).toEqual(ALL);
+  expect(await mode()).toBe('transaction');
+});
+
+step('each cause can be mended by itself', async () => {
+  await cluster.up(manifest('mode: transaction', TRUST));
+  await expect.poll(reasons, WAIT).toEqual(ALL.slice(1));
+  await cluster.up(manifest(`mode: transaction, ${ANY_VERSION}`, TRUST));
+  await expect.poll(reasons, WAIT).toEqual(['pgbouncer-trusted']);
+  await cluster.up(manifest(`mode: transaction, ${ANY_VERSION}`, ''));
+  await expect.poll(reasons, WAIT).toEqual([]);
 });
