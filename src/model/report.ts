@@ -414,6 +414,10 @@ export type RecoveryPoint = TypeOf<typeof recoveryPoint>;
 const clusterRef = object({ cluster: text, clusterId: text });
 export type ClusterRef = TypeOf<typeof clusterRef>;
 
+/** What leads from a database system to others, each as `DATABASE.NAME`. */
+const links = object({ subscriptions: texts, servers: texts });
+export type Links = TypeOf<typeof links>;
+
 /** A standby that has been detached from its cluster. */
 export const detachment = object({
   owner: clusterRef,
@@ -423,6 +427,8 @@ export const detachment = object({
    * member is still a standby of the old cluster, and is repaired as such.
    */
   done: boolean,
+  /** Present if it was cut off. `held`: the settings of its workers, if they have to be held. */
+  cutOff: optional(object({ ...fieldsOf(links), held: optional(map(text)) })),
 });
 export type Detachment = TypeOf<typeof detachment>;
 

@@ -516,10 +516,15 @@ export class HostMembers {
    * @throws `no-such-member`, `usage` if the member can't detach, `unsafe`, and the errors of its
    * server
    */
-  detach(group: string, name: string, owner: ClusterRef): Promise<DetachedStandby> {
+  detach(
+    group: string,
+    name: string,
+    owner: ClusterRef,
+    cutsOff = false,
+  ): Promise<DetachedStandby> {
     const key = `${group}/${name}`;
     const earlier = this.#detachments.get(key) ?? Promise.resolve();
-    const detachment = earlier.then(() => this.#detach(group, name, owner));
+    const detachment = earlier.then(() => this.#detach(group, name, owner, cutsOff));
     this.#detachments.set(
       key,
       detachment.catch(() => undefined),
@@ -527,7 +532,12 @@ export class HostMembers {
     return detachment;
   }
 
-  async #detach(group: string, name: string, owner: ClusterRef): Promise<DetachedStandby> {
+  async #detach(
+    group: string,
+    name: string,
+    owner: ClusterRef,
+    cutsOff: boolean,
+  ): Promise<DetachedStandby> {
     this.#detaching.signal.throwIfAborted();
     const key = `${group}/${name}`;
     const running = await this.#begun(group, name);
@@ -555,6 +565,7 @@ export class HostMembers {
           postgres,
           {
             owner,
+            cutsOff,
             primary: record?.primary === name,
             replication: secretsAfter(secrets, member.role, owner).replication,
           },

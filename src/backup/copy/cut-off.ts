@@ -4,6 +4,8 @@
  */
 import { inSession, type Sql } from '../../engine/sql.ts';
 import type { Copy } from './copy.ts';
+import { withoutTriggers } from '../../engine/event-triggers.ts';
+import type { Links } from '../../model/report.ts';
 import { quoteLiteral } from '../../engine/quote.ts';
 import { dropUndoRoles } from '../../engine/undo/rights/clean-up.ts';
 
@@ -11,14 +13,22 @@ import { dropUndoRoles } from '../../engine/undo/rights/clean-up.ts';
 export const PATIENT = { timeoutMs: 600_000 };
 
 /** libpq takes this host for the folder of a Unix socket, and names it in its error. */
-const NOWHERE = 'host=/cut-off-by-pgorbit';
+export const NOWHERE = 'host=/cut-off-by-pgorbit';
+/** Matches the options by which libpq finds a server. */
+export const ADDRESS = '^(host|hostaddr|service)=';
+/** Of a row of pg_foreign_data_wrapper. */
+export const IS_LIBPQ = `fdwvalidator in (select oid from pg_proc
+  where proname in ('postgres_fdw_validator', 'dblink_fdw_validator', 'postgresql_fdw_validator'))`;
+export const THIS_DATABASE = '(select oid from pg_database where datname = current_database())';
+/** The table of reconnect.ts. */
+export const FORMER_LINKS = 'pg_catalog.pgorbit_former_links';
 
 /** Runs `work` in each database but template0, including those that refuse connections. */
 export async function inEachDatabase(
-  copy: Pick<Copy, 'connect'>,
+  copy: { connect(database: string): Sql },
   work: (sql: Sql, database: string) => Promise<void>,
 ): Promise<void> {
-  const own = copy.connect();
+  const own = copy.connect('postgres');
   const allow = (database: string, allowed: boolean): Promise<unknown> =>
     own.query(
       'update pg_database set datallowconn = $2 where datname = $1',
@@ -39,55 +49,74 @@ export async function inEachDatabase(
         await work(sql, name);
       } finally {
         if (sql !== own) await sql.close();
+        if (!open) await allow(name, false);
       }
-      if (!open) await allow(name, false);
     }
   } finally {
     await own.close();
   }
 }
 
-/** @returns sentences for the user about what was changed */
+/** Cuts the subscriptions and foreign servers of one database off, and adds their names to `cut`. */
+export async function cutLinks(sql: Sql, database: string, cut: Links): Promise<void> {
+  const names = async (statement: string): Promise<string[]> =>
+    (await sql.query<{ name: string }>(statement, [], PATIENT)).map(
+      ({ name }) => `${database}.${name}`,
+    );
+  // With the name of its slot, DROP SUBSCRIPTION would drop the slot that the source uses.
+  const subscriptions = await names(
+    `update pg_subscription set subenabled = false, subslotname = null, subconninfo = '${NOWHERE}'
+     where subdbid = ${THIS_DATABASE} returning subname as name`,
+  );
+  // The options of other wrappers than those of libpq are unknown, so all are removed.
+  const servers = await names(
+    `with logins as (update pg_user_mapping set umoptions = null)
+     update pg_foreign_server set srvoptions = case when ${IS_LIBPQ}
+       then array(select one from unnest(srvoptions) one where one !~ '${ADDRESS}') || '${NOWHERE}'::text end
+     from pg_foreign_data_wrapper w where w.oid = srvfdw and fdwname <> 'file_fdw'
+     returning srvname as name`,
+  );
+  cut.subscriptions.push(...subscriptions);
+  cut.servers.push(...servers);
+}
+
+export const hasFormerLinks = async (sql: Sql): Promise<boolean> =>
+  (await sql.query(`select where to_regclass('${FORMER_LINKS}') is not null`, [], PATIENT)).length >
+  0;
+
+export async function dropFormerLinks(sql: Sql): Promise<void> {
+  if (await hasFormerLinks(sql))
+    await sql.query(withoutTriggers(`drop table ${FORMER_LINKS}`), [], PATIENT);
+}
+
+const sentence = (text: string, names: string[]): string[] =>
+  names.length === 0 ? [] : [`${text}: ${names.join(', ')}`];
+
+export const describeLinks = ({ subscriptions, servers }: Links): string[] => [
+  ...sentence('subscriptions are disabled, and have no publisher', subscriptions),
+  ...sentence('foreign servers have no address and no passwords', servers),
+];
+
+/** Cuts a copy off for good. @returns sentences for the user about what was changed */
 export async function cutOff(copy: Copy): Promise<string[]> {
-  const changed = {
-    prepared: [] as string[],
-    subscriptions: [] as string[],
-    servers: [] as string[],
-  };
+  const cut: Links = { subscriptions: [], servers: [] };
+  const prepared: string[] = [];
   await inEachDatabase(copy, async (sql, database) => {
-    const names = async (statement: string): Promise<string[]> =>
-      (await sql.query<{ name: string }>(statement, [], PATIENT)).map(({ name }) => name);
-    const here = (name: string): string => `${database}.${name}`;
     // No coordinator will ever finish them, and they would hold their locks for good.
-    const prepared = await names(
-      'select gid as name from pg_prepared_xacts where database = current_database()',
-    );
-    for (const gid of prepared) await names(`rollback prepared ${quoteLiteral(gid)}`);
-    changed.prepared.push(...prepared);
-    // With the name of its slot, DROP SUBSCRIPTION would drop the slot that the source uses.
-    const subscriptions = await names(
-      `update pg_subscription set subenabled = false, subslotname = null, subconninfo = '${NOWHERE}'
-       where subdbid = (select oid from pg_database where datname = current_database())
-       returning subname as name`,
-    );
-    changed.subscriptions.push(...subscriptions.map(here));
-    // The options of other wrappers than those of libpq are unknown, so all are removed.
-    const servers = await names(
-      `with logins as (update pg_user_mapping set umoptions = null)
-       update pg_foreign_server set srvoptions = case when fdwvalidator in
-           (select oid from pg_proc where proname in ('postgres_fdw_validator', 'dblink_fdw_validator', 'postgresql_fdw_validator'))
-         then array(select one from unnest(srvoptions) one where one !~ '^(host|hostaddr|service)=') || '${NOWHERE}'::text end
-       from pg_foreign_data_wrapper w where w.oid = srvfdw and fdwname <> 'file_fdw'
-       returning srvname as name`,
-    );
-    changed.servers.push(...servers.map(here));
+    for (const { gid } of await sql.query<{ gid: string }>(
+      'select gid from pg_prepared_xacts where database = current_database()',
+      [],
+      PATIENT,
+    )) {
+      await sql.query(`rollback prepared ${quoteLiteral(gid)}`, [], PATIENT);
+      prepared.push(gid);
+    }
+    await cutLinks(sql, database, cut);
   });
-  await inSession(copy.connect(), (sql) => dropUndoRoles(sql, (name) => copy.connect(name)));
-  const sentence = (text: string, names: string[]): string[] =>
-    names.length === 0 ? [] : [`${text}: ${names.join(', ')}`];
-  return [
-    ...sentence('subscriptions are disabled, and have no publisher', changed.subscriptions),
-    ...sentence('foreign servers have no address and no passwords', changed.servers),
-    ...sentence('prepared transactions were rolled back', changed.prepared),
-  ];
+  await inSession(copy.connect(), async (sql) => {
+    // Its source may be a copy, too.
+    await dropFormerLinks(sql);
+    await dropUndoRoles(sql, (name) => copy.connect(name));
+  });
+  return [...describeLinks(cut), ...sentence('prepared transactions were rolled back', prepared)];
 }

@@ -21,7 +21,7 @@ import { pin, remove } from './backup-rm.ts';
 import { verify } from './backup-verify.ts';
 import type { DestinationOptions } from '../../jobs/backup/back-up.ts';
 import { backUpHere } from '../../control/backup/take.ts';
-import { startWorkers } from '../../control/backup/workers.ts';
+import { reconnectCluster } from '../../control/backup/reconnect.ts';
 
 interface TakeOptions extends DestinationOptions {
   group?: string;
@@ -107,8 +107,8 @@ export const define: Define = (command) => {
         rate,
         takeOver: options.takeOver === true ? { acceptsLoss } : undefined,
       });
-      const workers = options.takeOver === true ? await startWorkers(context) : null;
-      if (workers?.groups.length) context.out.text(`${workers.message}.\n`);
+      const connected = options.takeOver === true ? await reconnectCluster(context) : null;
+      if (connected?.changed) context.out.text(`${connected.message}.\n`);
       const { system, info } = taken[0]!;
       const { store } = system;
       if (info.sharded !== undefined) {

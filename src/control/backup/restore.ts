@@ -7,6 +7,7 @@ import { readDescriptions, readTimelines } from '../../backup/holdings.ts';
 import { ifDamaged } from '../../backup/info.ts';
 import { checkRestorable, type RestoreOptions } from '../../backup/restore/restore.ts';
 import { copyNote, onlyAPart, partialNote, partialNoteIn } from '../../backup/restore/copy-note.ts';
+import { disconnect } from '../../backup/copy/reconnect.ts';
 import { resetSlots, settleCopy } from '../../backup/restore/settle.ts';
 import { type Target, describeTarget } from '../../backup/restore/target.ts';
 import { awaitSourceGone, takePlaceOfSource, type Waiting } from '../../backup/take-over.ts';
@@ -44,6 +45,7 @@ import { disksFor, restoreShowing } from '../../jobs/restore/prepare.ts';
 import { COPY_TIMEOUT_MS } from '../observe/follow.ts';
 import { dropOtherDatabases, type Omission, planOmission } from '../../backup/restore/partial.ts';
 import { holdingSetting } from '../../engine/extensions.ts';
+import { warnOfCutOff } from './reconnect.ts';
 import { settleWorkers } from './workers.ts';
 import type { Twins } from './twins.ts';
 import type { SystemFolder } from '../../backup/repository.ts';
@@ -102,7 +104,7 @@ async function binOfSource(home: string, { cluster, major }: BackupInfo): Promis
 
 /** What the new cluster is to its source. */
 interface Succession extends Pick<RestoreRequest, 'startsWorkers' | 'databases'> {
-  /** Otherwise it must not use what the source does, such as its `archive_command`. */
+  /** Otherwise it must not use what the source does, such as its `archive_command` or foreign servers. */
   replacesSource: boolean;
   /** Whether it becomes the owner of this backup's folder in the repository. */
   continues: (part: StoredBackup) => boolean;
@@ -347,9 +349,10 @@ async function makeData(
       if (slots.length > 0) await resetSlots(connect('postgres'), slots);
       if (databases !== undefined) await dropOtherDatabases(connect, databases, info.cluster);
       const disabled = await settleCopy(connect, secrets);
-      if (disabled.length > 0)
+      if (!replacesSource) warnOfCutOff(control, spec.cluster, await disconnect(connect));
+      else if (disabled.length > 0)
         progress.warn(
-          `subscriptions were disabled, because their publishers would take this cluster for the original: ${disabled.join(', ')}`,
+          `subscriptions were disabled, because their publishers will not send the lost changes again: ${disabled.join(', ')}`,
         );
     },
   };

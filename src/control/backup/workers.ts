@@ -29,6 +29,9 @@ async function settingsOn(
   return new Map([...first!, ...Object.entries(ofManifest), ...last!]);
 }
 
+export const aboutHeld = (cluster: string, libraries: readonly string[]): string =>
+  `the workers of ${libraries.join(', ')} are held, because they could act on the source or in its name; \`pgorbit --cluster ${cluster} resume --workers\` starts them, and \`resume --reconnect\` also connects all else`;
+
 /** Says what becomes of the workers. Unless it `starts` them, it adds `workers: held` where it matters. */
 export async function settleWorkers(
   { progress, signal }: Control,
@@ -55,10 +58,7 @@ export async function settleWorkers(
     progress.warn(
       `the workers of ${[...started].join(', ')} start with the cluster, and act on the restored data`,
     );
-  if (held.size > 0)
-    progress.warn(
-      `the workers of ${[...held].join(', ')} are held, because they could act on the source or in its name; \`pgorbit --cluster ${spec.cluster} resume --workers\` starts them`,
-    );
+  if (held.size > 0) progress.warn(aboutHeld(spec.cluster, [...held]));
   if (text === manifest.text) return manifest;
   const edited = parseManifest({ ...manifest, text });
   edited.spec.engine.version = spec.engine.version;

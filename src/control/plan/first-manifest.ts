@@ -21,6 +21,8 @@ export interface Detached {
   path: string | null;
   /** What it takes over from a lost cluster. */
   inherited?: Inherited | undefined;
+  /** Present if its workers are to be held: the settings with which they would run. */
+  held?: Record<string, string> | undefined;
 }
 
 /**
@@ -34,7 +36,7 @@ const ARCHIVE = /^archive_/;
  * its group, except the archive settings.
  */
 export function detachedManifest(detached: Detached): string {
-  const { cluster, from, group, member, major, path, inherited } = detached;
+  const { cluster, from, group, member, major, path, inherited, held } = detached;
   const address = from.hosts[member.host]?.address ?? '127.0.0.1';
   const engine = {
     kind: from.engine.kind,
@@ -42,7 +44,7 @@ export function detachedManifest(detached: Detached): string {
     ...(from.engine.bin === null ? {} : { bin: from.engine.bin }),
   };
   const settings = Object.fromEntries(
-    Object.entries(releasedSettings(group)).filter(([name]) => !ARCHIVE.test(name)),
+    Object.entries({ ...releasedSettings(group), ...held }).filter(([name]) => !ARCHIVE.test(name)),
   );
   const body = {
     cluster,
@@ -53,7 +55,7 @@ export function detachedManifest(detached: Detached): string {
       [group.name]: {
         storage: 'local',
         ...(Object.keys(settings).length === 0 ? {} : { settings }),
-        ...(group.heldWorkers && { workers: 'held' }),
+        ...((group.heldWorkers ?? held) && { workers: 'held' }),
         ...(group.memory !== undefined && { memory: memoryText(group) }),
         ...(group.logs && {
           logs: {

@@ -23,6 +23,9 @@ import { type Detachable, findDetachable } from './detachable.ts';
 import { type Manifest, parseManifest } from '../change/manifest.ts';
 import { archiveSettings, detachedManifest } from '../plan/first-manifest.ts';
 import { inheritance, type Inherited } from '../plan/inheritance.ts';
+import { activeLibraries, PRELOADED } from '../../engine/extensions.ts';
+import { warnOfCutOff } from '../backup/reconnect.ts';
+import { aboutHeld } from '../backup/workers.ts';
 import { refuseHalfRescued } from './rescue-file.ts';
 import { requireName } from '../../manifest/names.ts';
 import { refuseForeign } from '../change/present.ts';
@@ -101,11 +104,12 @@ export async function detachMember(
 
 /** Promotes the member, and gives its data to the cluster `name`. @returns what that begins with */
 export async function detachData(
-  { home, progress, signal, timeoutMs = PROMOTE_MS }: Control,
+  control: Control,
   { spec, group, member, agent, owner }: Detachable,
   name: string,
   inherited?: Inherited,
 ): Promise<DetachedStandby & { manifest: string }> {
+  const { home, progress, signal, timeoutMs = PROMOTE_MS } = control;
   progress.background = `Run the same command again: it continues where it stopped. \`pgorbit status --cluster ${name}\` shows how far the new cluster is.`;
   progress.step(`promote ${member.name}, and detach it from ${spec.cluster}`);
   const answer = await agent.call(
@@ -114,6 +118,7 @@ export async function detachData(
       group: group.name,
       member: member.name,
       owner: { cluster: name, clusterId: owner?.clusterId ?? randomUUID() },
+      cutsOff: inherited === undefined,
     },
     { signal, timeoutMs },
   );
@@ -121,6 +126,14 @@ export async function detachData(
   progress.done(`up to ${detached.point.lsn} of timeline ${detached.point.timeline}`);
   for (const setting of archiveSettings(group))
     progress.warn(`${setting} is not taken over: two clusters can't share an archive`);
+  const { cutOff } = detached;
+  if (cutOff !== undefined) warnOfCutOff(control, name, cutOff);
+  else if (inherited === undefined)
+    progress.warn(
+      `the agent of ${member.host} has not cut ${name} off: its subscriptions, foreign servers and scheduled jobs work as in ${spec.cluster}`,
+    );
+  const held = cutOff?.held;
+  if (held !== undefined) progress.warn(aboutHeld(name, activeLibraries(held[PRELOADED])));
   const target = storageIn(home, name, member.host, group.name, member.name);
   await makeHostFolders(home, name, member.host);
   if (inHome && !(await exists(target))) await moveStorage(dir, target);
@@ -135,6 +148,7 @@ export async function detachData(
       major,
       path,
       inherited,
+      held,
     }),
   };
 }

@@ -59,7 +59,9 @@ export const detach = call({
   name: 'POST /v1/detach',
   summary: 'Promotes and stops a standby, and marks its data as those of another cluster',
   callers: OWN_HOST,
-  request: standby,
+  request: standby.extend({
+    cutsOff: z.boolean().exactOptional().describe('cut the data off from other systems'),
+  }),
   answer: opaque<DetachedStandby>('what the other cluster begins with'),
 });
 

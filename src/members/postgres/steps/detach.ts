@@ -3,6 +3,7 @@
  * it has received, accepts writes on a timeline of its own, and gets the marker file of another
  * cluster. This works without any other member, because the rest of the group may be lost.
  */
+import { urgeTask } from '../../../backup/copy/promote.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import { writeMarker } from '../../../volume/marker.ts';
 import { parseLsn } from '../../../system/lsn.ts';
@@ -13,6 +14,7 @@ import { detachmentFrom, writeDetachment } from '../detachment.ts';
 import type { ClusterRef, Detachment } from '../../../model/report.ts';
 import { examine } from '../examine.ts';
 import { replayedBy } from '../recovery-point.ts';
+import { cutOff, WITHOUT_WORKERS, wouldAct } from './cut-off.ts';
 import { cutUpstream } from './promise.ts';
 import { notePromotion, promote } from './promote.ts';
 import { positionOfStandby, replayTo } from './replay.ts';
@@ -28,6 +30,8 @@ const ARCHIVE = ['archive_command', 'archive_library'];
 export interface DetachOptions {
   /** The cluster that the data will belong to. */
   owner: ClusterRef;
+  /** Whether the new cluster is a copy beside its source, and must not act on other systems. */
+  cutsOff: boolean;
   /** Whether the group's record names this member as the primary. */
   primary: boolean;
   /** The replication account of the new cluster. */
@@ -43,7 +47,7 @@ export interface DetachOptions {
  */
 export async function detach(
   member: Member,
-  { owner, primary, replication }: DetachOptions,
+  { owner, cutsOff, primary, replication }: DetachOptions,
   signal: AbortSignal,
 ): Promise<Detachment> {
   const { place, orders } = member;
@@ -76,8 +80,11 @@ export async function detach(
   // The data do not belong to a new cluster yet, so this attempt may name a different owner than an
   // earlier attempt that was interrupted.
   let detached = earlier === null ? null : { ...earlier, owner };
+  await member.server.adopt();
   if (detached === null) await stepDown(member, primary, signal);
-  if (await serves(member, signal)) {
+  // The earlier attempt may have left it with other settings than this one needs.
+  else if (member.server.postmaster !== null) await stopped(member, signal);
+  if (await serves(member, cutsOff ? WITHOUT_WORKERS : {}, signal)) {
     member.nowDoing('disconnecting from its upstream');
     await cutUpstream(member, member.orders.goal, signal);
     await member.sql().resumeReplay();
@@ -86,8 +93,11 @@ export async function detach(
     detached = { owner, point: (await replayedBy(member.sql())).point, done: false };
     await writeDetachment(place.homeDir, detached);
     member.nowDoing('promoting');
-    await notePromotion(member);
-    await promote(member, signal);
+    if (cutsOff && (await wouldAct(member))) await promoteWithoutWorkers(member, signal);
+    else {
+      await notePromotion(member);
+      await promote(member, signal);
+    }
   } else if (detached !== null) await writeDetachment(place.homeDir, detached);
   if (detached === null)
     throw new PgorbitError(
@@ -99,6 +109,10 @@ export async function detach(
   // No standby is connected that could confirm a commit.
   await member.sql().query('set synchronous_commit = local');
   await setPassword(member.sql(), replication);
+  if (cutsOff) {
+    detached = { ...detached, cutOff: { ...earlier?.cutOff, ...(await cutOff(member)) } };
+    await writeDetachment(place.homeDir, detached);
+  }
   await member.sql().checkpoint();
   await stopped(member);
   await writeMarker(place.dir, {
@@ -119,7 +133,6 @@ export async function detach(
  * @throws `unsafe` if the data accepted writes although the member is not the primary
  */
 async function stepDown(member: Member, primary: boolean, signal: AbortSignal): Promise<void> {
-  await member.server.adopt();
   if ((await examine(member)).data?.standbySignal !== false) return;
   if (!primary) {
     throw new PgorbitError(
@@ -133,6 +146,21 @@ async function stepDown(member: Member, primary: boolean, signal: AbortSignal): 
   await member.configurator.becomeStandby();
 }
 
+/** The server is restarted, and then accepts no connections until it is promoted. */
+async function promoteWithoutWorkers(member: Member, signal: AbortSignal): Promise<void> {
+  const { place, server, environment } = member;
+  const { account, machine } = environment;
+  await stopped(member, signal);
+  await startServer(member, 'standby', undefined, WITHOUT_WORKERS);
+  await notePromotion(member);
+  const dataDir = await machine.reach(place.dataDir, account.user);
+  for (; server.postmaster !== null; await member.sleep(POLL_MS, signal))
+    if (await account.run(urgeTask, { dataDir, pid: server.postmaster.id.pid })) return;
+  throw new PgorbitError('postgres-failed', `${place.member} has ended during its promotion`, {
+    hint: `pgorbit logs ${place.member}`,
+  });
+}
+
 async function stopped(member: Member, signal?: AbortSignal): Promise<void> {
   if (!(await stopServer(member, 'fast', signal)))
     throw new PgorbitError('timed-out', `${member.place.member} does not stop`, {
@@ -143,19 +171,24 @@ async function stopped(member: Member, signal?: AbortSignal): Promise<void> {
 /**
  * Starts the server if it is not running, and waits until it answers. A server that was already
  * running may be shutting down, because the agent had stopped it shortly before.
+ * @param ofPrimary the settings with which it is started if it has been promoted
  * @returns whether the server is in recovery
  */
-async function serves(member: Member, signal: AbortSignal): Promise<boolean> {
+async function serves(
+  member: Member,
+  ofPrimary: Record<string, string>,
+  signal: AbortSignal,
+): Promise<boolean> {
   const started = member.now();
   await member.server.adopt();
   const found = member.server.postmaster;
   for (;;) {
     signal.throwIfAborted();
-    if (member.server.postmaster === null)
-      await startServer(
-        member,
-        (await examine(member)).data?.standbySignal === false ? 'primary' : 'standby',
-      );
+    if (member.server.postmaster === null) {
+      const isPromoted = (await examine(member)).data?.standbySignal === false;
+      if (isPromoted) await startServer(member, 'primary', undefined, ofPrimary);
+      else await startServer(member, 'standby');
+    }
     try {
       return (await member.observer.ask()).inRecovery;
     } catch (error) {

@@ -65,12 +65,14 @@ async function refusedFor(
  * folder at the same time: open the cgroup, take the lock, check that the folder is not fenced,
  * start the server, and check again.
  * @param refused the former settings to start with, and why the new ones were refused
+ * @param settings these override all configuration files
  * @throws `fenced`, `locked`, `unsafe`, and the errors of startPostgres()
  */
 export async function startServer(
   member: Member,
   as: 'primary' | 'standby',
   refused?: RefusedSettings,
+  settings = refused?.settings ?? {},
 ): Promise<void> {
   const { place, environment, orders, server, folder, configurator } = member;
   const { machine } = environment;
@@ -119,7 +121,7 @@ export async function startServer(
       logFile: place.logFile,
       account: environment.account,
       cgroup,
-      settings: refused?.settings ?? {},
+      settings,
       hasCollector:
         (refused?.settings[COLLECTOR] ?? settingsIn(configured).get(COLLECTOR)) === 'on',
       ...(as === 'primary' && { onLaunch: (one) => member.guard.launched(one) }),

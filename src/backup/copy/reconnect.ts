@@ -1,0 +1,132 @@
+/**
+ * Cuts a cluster off from other systems in a way that can be undone. What is removed is stored in a
+ * table of the database postgres, so that it follows the data through failovers and backups. In
+ * pg_catalog, the table is in no dump or publication, and no owner can make one of its name.
+ */
+import { withoutTriggers } from '../../engine/event-triggers.ts';
+import { quoteIdent } from '../../engine/quote.ts';
+import { inSession, type Sql } from '../../engine/sql.ts';
+import type { Links } from '../../model/report.ts';
+import {
+  ADDRESS,
+  cutLinks,
+  dropFormerLinks,
+  FORMER_LINKS,
+  hasFormerLinks,
+  inEachDatabase,
+  IS_LIBPQ,
+  NOWHERE,
+  PATIENT,
+  THIS_DATABASE,
+} from './cut-off.ts';
+
+type Connect = (database: string) => Sql;
+
+/** The table has passwords. Without a policy, not even pg_write_all_data can use it. */
+const CREATE = `set local allow_system_table_mods = on;
+  create table ${FORMER_LINKS} (database oid, object oid, is_server bool, former bytea not null,
+    primary key (database, object, is_server));
+  revoke all on ${FORMER_LINKS} from public;
+  alter table ${FORMER_LINKS} enable row level security`;
+
+/** Options may be in any encoding. What is cut off already keeps its earlier row. */
+const READ = `
+  select ${THIS_DATABASE}::text as database, object::text, is_server,
+    encode(convert_to(former::text, getdatabaseencoding()), 'hex') as former
+  from (
+    select oid, false, json_build_object('conninfo', subconninfo, 'slot', subslotname, 'enabled', subenabled)
+    from pg_subscription where subdbid = ${THIS_DATABASE} and subconninfo is distinct from '${NOWHERE}'
+    union all
+    select s.oid, true, json_build_object('logins', logins, 'options',
+      array(select one from unnest(srvoptions) one where not ${IS_LIBPQ} or one ~ '${ADDRESS}'))
+    from pg_foreign_server s join pg_foreign_data_wrapper w on w.oid = srvfdw,
+      lateral (select json_agg(json_build_object('id', m.oid, 'options', umoptions)) as logins
+        from pg_user_mapping m where umserver = s.oid and umoptions is not null) l
+    where fdwname <> 'file_fdw' and case when ${IS_LIBPQ} then '${NOWHERE}' <> all (coalesce(srvoptions, '{}'))
+      else srvoptions is not null or logins is not null end
+  ) as link(object, is_server, former)`;
+
+const STORE = `
+  insert into ${FORMER_LINKS}
+  select database, object, is_server, decode(former, 'hex')
+  from json_to_recordset($1::json) as link(database oid, object oid, is_server bool, former text)
+  on conflict (database, object, is_server) do update set former = excluded.former`;
+
+/** It can be repeated after an interruption. */
+export function disconnect(connect: Connect): Promise<Links> {
+  return inSession(connect('postgres'), async (own) => {
+    const cut: Links = { subscriptions: [], servers: [] };
+    await inEachDatabase({ connect }, async (sql, database) => {
+      const former = await sql.query(READ, [], PATIENT);
+      if (former.length > 0) {
+        if (!(await hasFormerLinks(own))) await own.query(withoutTriggers(CREATE), [], PATIENT);
+        await own.query(STORE, [JSON.stringify(former)], PATIENT);
+      }
+      await cutLinks(sql, database, cut);
+    });
+    return cut;
+  });
+}
+
+/** What a person has pointed elsewhere since stays as it is, and does not get the former passwords. */
+const PUT_BACK = `
+  with stored as (
+    select object, is_server, convert_from(decode(former, 'hex'), getdatabaseencoding())::json as former
+    from json_to_recordset($1::json) as link(database oid, object oid, is_server bool, former text)
+    where database = ${THIS_DATABASE}
+  ), subscriptions as (
+    update pg_subscription set subconninfo = former->>'conninfo', subslotname = former->>'slot'
+    from stored where not is_server and oid = object and subconninfo = '${NOWHERE}'
+    returning subname, (former->>'enabled')::bool as enabled
+  ), servers as (
+    update pg_foreign_server s set srvoptions = nullif(
+      array_remove(srvoptions, '${NOWHERE}') || array(select json_array_elements_text(former->'options')), '{}')
+    from stored, pg_foreign_data_wrapper w
+    where is_server and s.oid = object and w.oid = srvfdw and case when ${IS_LIBPQ}
+      then array(select one from unnest(srvoptions) one where one ~ '${ADDRESS}') = array['${NOWHERE}']
+      else srvoptions is null end
+    returning s.oid, srvname, nullif((former->'logins')::text, 'null')::json as logins
+  ), logins as (
+    update pg_user_mapping m set umoptions = array(select json_array_elements_text(login->'options'))
+    from servers, json_array_elements(logins) login
+    where m.oid = (login->>'id')::oid and umserver = servers.oid and umoptions is null
+  )
+  select subname as name, false as "isServer", enabled from subscriptions
+  union all select srvname, true, true from servers order by 1`;
+
+const STORED = `
+  select json_agg(json_build_object('database', database, 'object', object, 'is_server', is_server,
+    'former', encode(former, 'hex')))::text as links from ${FORMER_LINKS}`;
+
+export interface Reconnected extends Links {
+  /** Those of the subscriptions that were not enabled when they were cut off, and still are not. */
+  disabled: string[];
+}
+
+/** Undoes disconnect(). It can be repeated after an interruption. */
+export function reconnect(connect: Connect): Promise<Reconnected> {
+  return inSession(connect('postgres'), async (own) => {
+    const done: Reconnected = { subscriptions: [], servers: [], disabled: [] };
+    if (!(await hasFormerLinks(own))) return done;
+    const [stored] = await own.query<{ links: string | null }>(STORED, [], PATIENT);
+    await inEachDatabase({ connect }, async (sql, database) => {
+      type Row = { name: string; isServer: boolean; enabled: boolean };
+      await sql.query('begin');
+      const rows = await sql.query<Row>(PUT_BACK, [stored!.links ?? '[]'], PATIENT);
+      for (const { name, isServer, enabled } of rows) {
+        done[isServer ? 'servers' : 'subscriptions'].push(`${database}.${name}`);
+        if (!enabled) done.disabled.push(`${database}.${name}`);
+        // Unlike a change of the catalog, this wakes the launcher.
+        else if (!isServer)
+          await sql.query(
+            withoutTriggers(`alter subscription ${quoteIdent(name)} enable`),
+            [],
+            PATIENT,
+          );
+      }
+      await sql.query('commit', [], PATIENT);
+    });
+    await dropFormerLinks(own);
+    return done;
+  });
+}

@@ -1,0 +1,98 @@
+/** A restored copy and a promoted standby do not act on the systems with which their source works. */
+import { existsSync } from 'node:fs';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { TestPostgres } from '../src/wal/testing/postgres.ts';
+import { askMember } from './support/ask.ts';
+import { TestCluster } from './support/cluster.ts';
+import { targetsOf } from './support/connect.ts';
+import { queryAt } from './support/old-servers.ts';
+
+const HAS_CRON = existsSync('/usr/share/postgresql/15/extension/pg_cron.control');
+
+let cluster: TestCluster;
+let other: TestPostgres;
+
+const askCopy = async (name: string, sql: string): Promise<unknown> => {
+  const [row] = await queryAt(targetsOf(await cluster.uri('--cluster', name))[0]!, sql);
+  return Object.values(row ?? {})[0];
+};
+const SUBSCRIPTION = "select concat_ws(' ', subenabled, subslotname) from pg_subscription";
+
+async function expectCutOff(name: string, ...command: string[]): Promise<void> {
+  const { code, stderr } = await cluster.cli(...command);
+  expect({ code, stderr }).toEqual({
+    code: 0,
+    stderr: expect.stringContaining(`\`pgorbit --cluster ${name} resume --reconnect\``),
+  });
+  await expect(askCopy(name, 'delete from stock')).rejects.toThrow('could not connect to server');
+  expect(await askCopy(name, SUBSCRIPTION)).toBe('f');
+  expect(await askCopy(name, 'show max_worker_processes')).toBe(HAS_CRON ? '0' : '8');
+}
+
+beforeAll(async () => {
+  other = await TestPostgres.create(15, { settings: { wal_level: 'logical' } });
+  await other.value('create table stock as select 1 as i');
+  await other.value('create table feed (i int primary key)');
+  await other.value('create publication p for table feed');
+  cluster = await TestCluster.open({ env: { PGORBIT_CLUSTER: 'test' } });
+  await cluster.up(`cluster: test
+engine: { bin: /usr/lib/postgresql/15/bin }
+hosts: { h1: { address: 127.0.0.1, port: ${cluster.firstPort} } }
+groups:
+  main:
+    storage: local
+    archive: ${cluster.folder}/backups
+    settings: { shared_preload_libraries: '${HAS_CRON ? 'pg_cron' : ''}' }
+    members:
+      n1: { role: primary, port: ${cluster.firstPort + 20} }
+      s1: { role: standby, port: ${cluster.firstPort + 21} }
+`);
+  await askMember(
+    cluster,
+    `create extension postgres_fdw;
+     create server other foreign data wrapper postgres_fdw options (host '127.0.0.1', port '${other.port}');
+     create user mapping for postgres server other options (user 'postgres');
+     create foreign table stock (i int) server other;
+     create table feed (i int primary key)`,
+  );
+  await askMember(
+    cluster,
+    `create subscription s connection 'host=127.0.0.1 port=${other.port} user=postgres dbname=postgres' publication p with (copy_data = false)`,
+  );
+  await cluster.must('backup');
+});
+afterAll(async () => {
+  await cluster.destroy();
+  await other.destroy();
+});
+
+test('a restored copy is cut off until it takes the place of its source', async () => {
+  const port = String(cluster.firstPort + 22);
+  await expectCutOff('rescue', 'restore', '--as', 'rescue', '--port', port);
+  await cluster.must(
+    'backup',
+    '--cluster',
+    'rescue',
+    '--take-over',
+    '--repo',
+    `${cluster.folder}/own`,
+  );
+  expect(await askCopy('rescue', 'table stock')).toBe(1);
+  expect(await askCopy('rescue', SUBSCRIPTION)).toBe('f s');
+  await cluster.must('destroy', '--cluster', 'rescue', '--yes');
+});
+
+test("a promoted standby takes nothing from its source's slot until `resume --reconnect`", async () => {
+  // The slot is free, and has a change, while the standby is promoted.
+  await cluster.must('stop', 'n1', '--force');
+  await other.value('insert into feed values (1)');
+  await expectCutOff('dr', 'promote', 's1', '--as', 'dr');
+  expect(await askCopy('dr', 'select count(*)::int from feed')).toBe(0);
+  expect(await cluster.must('resume', '--reconnect', '--cluster', 'dr')).toMatchObject({
+    subscriptions: ['postgres.s'],
+    servers: ['postgres.other'],
+    disabled: [],
+  });
+  expect(await askCopy('dr', 'table stock')).toBe(1);
+  await expect.poll(() => askCopy('dr', 'table feed')).toBe(1);
+});
