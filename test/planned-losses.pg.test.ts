@@ -1,7 +1,7 @@
 /** A planned change gives up nothing without a person's word. */
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { quorumManifest } from './support/manifest.ts';
@@ -96,4 +96,37 @@ test('an outdated manifest deletes no standby, and ends neither backups nor the 
     archive: null,
     members: { length: 2 },
   });
+});
+
+test('the third voter of a group without `commit` is removed only with a yes', async () => {
+  await cluster.up(manifest.replace('    commit: quorum\n', ''));
+  expect(await refused('remove', 'n3')).toContain('no longer wait for a quorum');
+  expect(await refused('set', 'synchronous_commit=off')).toContain('no longer wait for a quorum');
+  await cluster.must('remove', 'n3', '--yes');
+  expect(await cluster.group()).toMatchObject({ commit: 'async', members: { length: 2 } });
+});
+
+test("the guards of a sharded cluster do not hide whether a datanode's table has rows", async () => {
+  const sharded = await TestCluster.open();
+  onTestFinished(() => sharded.destroy());
+  const port = sharded.firstPort;
+  await sharded.up(`cluster: test
+hosts: { h1: { address: 127.0.0.1, port: ${port} } }
+groups:
+  gtm:
+    storage: local
+    sharding: { datanodes: [dn1], coordinators: { co1: { port: ${port + 35} } } }
+    members: { g1: { role: primary, port: ${port + 20} } }
+  dn1:
+    storage: local
+    members: { d1: { role: primary, port: ${port + 21} }, d2: { port: ${port + 22} } }
+`);
+  await sharded.must('sql', '-c', 'create unlogged table carts (i int) distribute by hash (i)');
+  await sharded.must('sql', '-c', 'insert into carts values (1)');
+  expect(await sharded.cli('switchover', 'd2')).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining('sequences postgres.public.carts; d1 remains'),
+  });
+  await sharded.must('sql', '-c', 'delete from carts');
+  await sharded.must('switchover', 'd2');
 });

@@ -2,6 +2,7 @@
 import { CONFINED } from './confined.ts';
 import { foreignAuthorOf } from './foreign-code.ts';
 import { withoutTriggers } from './event-triggers.ts';
+import { OWN_STATEMENT } from './own-statement.ts';
 import type { Sql } from './sql.ts';
 
 /** The view lets the owner see all rows, and says which table the name has meant. */
@@ -14,7 +15,7 @@ const lookInto = (table: string): string => `
     select coalesce(${foreignAuthorOf('c.oid')}, pg_get_userbyid(relowner)) into strict owner from pg_rewrite r
       join pg_depend on (classid, objid) = (r.tableoid, r.oid) join pg_class c on (refclassid, refobjid) = (c.tableoid, c.oid)
       where ev_class = 'pg_temp.first'::regclass and c.oid <> ev_class;
-    call pg_temp.confined(owner, 'insert into pg_temp.found select from pg_temp.first');
+    call pg_temp.confined(owner, '${OWN_STATEMENT}look */ insert into pg_temp.found select from pg_temp.first');
   end $$`;
 
 /**

@@ -1,7 +1,7 @@
 /** Finds the unlogged tables and sequences whose contents a promotion would lose. */
 import { NO_SUCH_DATABASE } from './each-database.ts';
 import { hasRows } from './has-rows.ts';
-import { errnoOf } from '../system/errors.ts';
+import { errnoOf, toReport } from '../system/errors.ts';
 import { inSession, type Sql } from './sql.ts';
 
 /** The search ends when it has found more than this. */
@@ -89,7 +89,7 @@ export async function findUnlogged(
       });
     } catch (error) {
       if (errnoOf(error) !== NO_SUCH_DATABASE)
-        found.push(`${database}.${subject} (could not be examined)`);
+        found.push(`${database}.${subject} (could not be examined: ${toReport(error).message})`);
     }
     if (found.length > NAMED) return [...found.slice(0, NAMED), 'and more'];
   }

@@ -9,11 +9,8 @@ import type { Backend } from '../../router/servers/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { BARE_PID, IS_IN_TABLE, REPLACE_SECRET, SECRETS } from './compat.ts';
 
-/**
- * The beginning of the coordinator's statements that have such rights, which a client's statement
- * may not have. The code that a client runs can read the proof, but can't change current_query().
- */
-export const OWN_STATEMENT = '/* pgorbit ';
+export { OWN_STATEMENT } from '../../engine/own-statement.ts';
+
 /** Matches the English error context of a function if stored code has called the statement. */
 export const CALLER = String.raw`E'\n(?!(unnamed )?portal)'`;
 const CHECK = 'select pg_catalog.pgxc_is_coordinator()';
