@@ -56,8 +56,10 @@ groups:
 
   test('loses no commit in a crash, and keeps nothing aside', async () => {
     (await unreplicated('main', 'n1', () => sql("insert into t values ('crash')")))();
-    await expect.poll(() => cluster.group()).toMatchObject({ primary: 'n2', state: 'healthy' });
+    await expect.poll(() => cluster.group()).toMatchObject({ term: 2, state: 'healthy' });
     expect(await sql(ROWS)).toBe('crash');
+    await cluster.must('switchover', '--to', 'n2');
+    await cluster.waitHealthy({ members: 2 });
   });
 
   test('stays down after a lost machine, and keeps what a forced promotion leaves', async () => {
@@ -79,6 +81,10 @@ groups:
     const folder = /former data are in (\S+) on h2/.exec((await walLost('n2'))!.hint!)![1]!;
     expect((await cluster.group()).state).toBe('degraded');
     expect((await runProgram('grep', ['-rq', 'only-here', folder])).code).toBe(0);
+    expect(await cluster.cli('scale', '--replicas', '0')).toMatchObject({
+      code: 3,
+      stderr: expect.stringContaining(folder),
+    });
     await rm(folder, { recursive: true });
     await cluster.waitHealthy({ members: 2 });
   });
@@ -142,16 +148,16 @@ groups:
 
   test('keeps its half of a transaction in a crash', async () => {
     (await unreplicated('dn1', 'a1', transfer))();
-    await expect.poll(() => groupOf('dn1')).toMatchObject({ primary: 'a2', state: 'healthy' });
+    await expect.poll(() => groupOf('dn1')).toMatchObject({ term: 2, state: 'healthy' });
     await expect.poll(() => total().catch(String)).toBe(200);
   });
 
   test('is promoted only by force, and is then degraded until `verify --accept-loss`', async () => {
-    const crash = await unreplicated('dn1', 'a2', transfer);
-    await cluster.killAgent('h3');
+    const crash = await unreplicated('dn1', 'a1', transfer);
+    await cluster.killAgent('h2');
     crash();
-    await expect.poll(async () => (await groupOf('dn1')).reason).toContain('promote a1 --force');
-    await cluster.must('promote', 'a1', '--force');
+    await expect.poll(async () => (await groupOf('dn1')).reason).toContain('promote a2 --force');
+    await cluster.must('promote', 'a2', '--force');
     const codes = async () => (await groupOf('dn1')).reasons?.map(({ code }) => code);
     await expect.poll(codes).toContain('loss-open');
     await cluster.must('verify');

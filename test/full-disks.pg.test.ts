@@ -212,14 +212,11 @@ describe.skipIf(obstacle !== null)(`full disks${obstacle ? ` (skipped: ${obstacl
       await onEach([before], 'mv filler pgorbit/shop/*/members/main/*/storage/data/pg_wal');
       await crash(before);
       await run(before, 'pgorbit', 'resume');
-      const toDelete = async () =>
-        /delete (\/\S+), and run/.exec(await run(before, 'pgorbit', 'status'))?.[1];
-      await expect.poll(toDelete, WAIT).toBeDefined();
-      const data = (await toDelete())!;
+      await expect
+        .poll(() => run(before, 'pgorbit', 'status'), WAIT)
+        .toContain(`pgorbit reinit ${before} --accept-loss`);
       await expect(run(before, 'pgorbit', 'reinit', before)).rejects.toThrow('does not fit');
-      await run(before, 'pgorbit', 'stop', before);
-      await run(before, 'rm', '-r', data);
-      await run(before, 'pgorbit', 'start', before);
+      await run(before, 'pgorbit', 'reinit', before, '--accept-loss');
       await expect.poll(async () => (await group()).state, WAIT).toBe('healthy');
       folders.set(before, await folderOf(before));
       await expectRecovery();

@@ -114,7 +114,7 @@ groups:
     await boot('h3');
   });
 
-  test('reports the commits that its rewind discards', async () => {
+  test('keeps the commits that a rewind would erase', async () => {
     await expect.poll(() => lab.machine('h1').cli('status', '--check')).toMatchObject({ code: 0 });
     const unblock = await lab.blockPort(lab.machine('h1'), 5433);
     // The block drops only what n2 sends, so WAL could still reach it.
@@ -126,6 +126,6 @@ groups:
     await boot('h1');
     await expect
       .poll(events, { interval: 2_000 })
-      .toMatch(/n1: the rewind has discarded 3 commits .* on timeline 1/);
+      .toMatch(/n1 can't be rewound \(that would erase 3 commits[^]*\[wal-lost\]/);
   });
 });

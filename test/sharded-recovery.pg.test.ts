@@ -148,8 +148,13 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await untilRestorable();
     expect(await marks()).not.toHaveProperty('lossyFailover');
     // dn2 has no quorum, but nothing is written by now.
+    await cluster.must('pause');
     process.kill((await groupOf('dn2')).members[0]!.pid!, 'SIGKILL');
+    await expect.poll(async () => (await groupOf('dn2')).state, WAIT).toBe('down');
+    await cluster.must('promote', 'b2', '--force');
+    await cluster.must('resume');
     await expect.poll(async () => (await marks())?.lossyFailover?.group, WAIT).toBe('dn2');
+    await cluster.must('verify', '--accept-loss');
     await runAt(uri, 'insert into notes values (10)');
     await untilRestorable();
   });

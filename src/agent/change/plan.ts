@@ -31,7 +31,7 @@ export async function checkChange(
   if (changes.length === 0) return { notes: [], warnings: [] };
   requireChanges(status);
   refuseDatanodeChanges(agent.view, after);
-  refuseLosingKept(status, after);
+  refuseLosingKept(status, after, (group) => agent.view.groups.get(group)?.record);
   const hosts = hostsToCheck(before, after, changes);
   const { answers, silent } = await checkHosts(agent, hosts, { before, after }, status);
   // If none of these hosts can be asked, the leading agent's PostgreSQL judges the settings.

@@ -1,4 +1,5 @@
 /** What a change of the manifest gives up, and so needs a person's yes for. Pure. */
+import { acceptsLostCommits } from '../../model/commit.ts';
 import { repositoriesOf, repositoryAt } from '../../contract/repositories.ts';
 import { fullSchedule } from '../../manifest/schedule.ts';
 import type { ClusterEdit } from '../../model/api.ts';
@@ -44,12 +45,15 @@ const endedBackups = (was: GroupSpec, now: GroupSpec): string[] =>
       : [];
   });
 
-const lowerCommit = (was: GroupSpec, now: GroupSpec): string[] =>
-  was.commit === 'quorum' && now.commit === 'async'
-    ? [
-        `commits of group ${was.name} will no longer wait for a quorum, so the loss of a machine can lose them`,
-      ]
+function lowerCommit(was: GroupSpec, now: GroupSpec): string[] {
+  if (was.commit === 'quorum' && now.commit === 'async')
+    return [
+      `commits of group ${was.name} will no longer wait for a quorum, so the loss of a machine can lose them`,
+    ];
+  return was.isCommitChosen === false && acceptsLostCommits(now)
+    ? [`with \`commit: async\`, a failover of group ${was.name} may lose acknowledged commits`]
     : [];
+}
 
 /** @throws PgorbitError `unsafe` if there are any */
 export function refuseLosses(losses: readonly string[]): void {

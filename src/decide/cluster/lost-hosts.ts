@@ -1,4 +1,5 @@
 /** Removes or replaces a host whose machine is lost: when that is safe, and the new manifest. Pure. */
+import { awaitsLostPrimary } from '../../model/commit.ts';
 import { PROXY_KEYS } from '../../contract/proxies.ts';
 import { setEntry, writtenAt } from '../../manifest/edit.ts';
 import type { Departure } from '../../model/agents.ts';
@@ -47,6 +48,7 @@ export function pendingAfterLoss(
     const rest = group.members.filter((member) => member.host !== host);
     if (needsFailover(status, group, host))
       return spec.groups[group.name]?.failover === 'automatic' &&
+        !awaitsLostPrimary(spec.groups[group.name]!) &&
         rest.some(({ role }) => role === 'replica')
         ? `group ${group.name} has no primary on another host yet`
         : [];
@@ -116,7 +118,7 @@ function noFailover({ name, primary }: GroupStatus, host: string): PgorbitError 
         'remove-primary',
         `${primary} on host ${host} is still the primary of group ${name}; nothing was changed`,
         {
-          hint: 'turn its machine off and wait for the failover, or run `pgorbit promote MEMBER --force`',
+          hint: 'turn its machine off; if no failover follows, as without quorum commit, run `pgorbit promote MEMBER --force`',
         },
       );
 }

@@ -1,4 +1,6 @@
 /** Which groups can be restored in place, and which changes the kept data rule out. Pure. */
+import type { GroupRecord } from '../../model/record.ts';
+import { keeps } from '../../model/repair.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import { volumeNamed } from '../../contract/volumes.ts';
@@ -50,15 +52,34 @@ export function whyNoUpgrade(spec: ClusterSpec, hasOtherSite: boolean): PgorbitE
     : null;
 }
 
-/** A member's files are deleted with it. @throws `unsafe` if a restore has kept some of them */
-export function refuseLosingKept({ groups }: StatusDocument, after: ClusterSpec): void {
+/**
+ * A member's files are deleted with it.
+ * @throws `unsafe` if a restore has kept some of them, or if they may have commits that the group lacks
+ */
+export function refuseLosingKept(
+  { groups }: StatusDocument,
+  after: ClusterSpec,
+  recordOf: (group: string) => GroupRecord | undefined,
+): void {
   for (const { name: group, members } of groups)
-    for (const { name, host, keptData = [] } of members) {
+    for (const { name, host, keptData = [], problems } of members) {
+      if (after.groups[group]?.members[name] !== undefined) continue;
+      const lost = problems.find(({ code }) => code === 'wal-lost');
+      const { kept: due, joined, incarnation = 0, role } = recordOf(group)?.members[name] ?? {};
+      // A new standby is to keep whatever it finds in its folder, which is usually nothing.
+      const isDue =
+        !joined && keeps(due, incarnation - 1) && (role !== 'standby' || incarnation > 2);
+      if (host in after.hosts && (lost !== undefined || isDue))
+        throw new PgorbitError('unsafe', `${name} may have commits that the group lacks`, {
+          hint:
+            lost?.hint ??
+            `bring it back, or give them up with \`pgorbit host remove ${host} --force\` if its machine is lost, and otherwise with \`pgorbit reinit ${name} --accept-loss\``,
+        });
       // No agent deletes the files of a machine that is removed while it does not answer.
       const kept = keptData.find(
         ({ path, discarded }) => !discarded && (path !== null || host in after.hosts),
       );
-      if (kept !== undefined && after.groups[group]?.members[name] === undefined)
+      if (kept !== undefined)
         throw new PgorbitError(
           'unsafe',
           `${name} keeps data from before a restore or an upgrade in ${kept.path ?? `a folder on ${host}`}`,

@@ -3,6 +3,7 @@ import { commitsAlone } from './commit-safety.ts';
 import { comparePositions, isUnknownTimeline } from './context.ts';
 import { acknowledgementsOf, isMajority } from './quorum.ts';
 import { hasUntriedData, isRecallable } from './recall.ts';
+import { hasPromised } from './sole-copy.ts';
 import { cannotReach } from './timelines.ts';
 import { acceptsLostCommits } from '../../model/commit.ts';
 import type { GroupSpec } from '../../model/spec.ts';
@@ -44,19 +45,22 @@ export function onlyByForce(
   writers: readonly string[],
   reportOf: Reports,
 ): string[] {
-  const replica = Object.values(record.members).find(
-    ({ name, role, joined }) =>
-      role === 'replica' && joined && !writers.includes(name) && reportOf(name)?.ready === true,
-  );
   const isStuck = (name: string): boolean => {
     const report = reportOf(name);
     if (report === null || report.empty) return !acceptsLostCommits(spec);
-    return report.error !== null || (record.promotion?.attempts ?? 0) > 0;
+    return report.error !== null || (!report.ready && (record.promotion?.attempts ?? 0) > 1);
   };
-  const stuck = writers.filter(isStuck).join(' and ');
-  if (replica === undefined || stuck === '' || !commitsAlone(spec, record)) return [];
+  const stuck = writers.filter(isStuck);
+  const replica = Object.values(record.members).find(
+    ({ name, role, joined }) =>
+      !stuck.includes(name) &&
+      ((role === 'replica' && joined && reportOf(name)?.ready === true) ||
+        hasPromised(record, name, reportOf(name))),
+  );
+  const names = stuck.join(' and ');
+  if (replica === undefined || names === '' || !commitsAlone(spec, record)) return [];
   return [
-    `${replica.name} may lack commits that only ${stuck} had: bring ${stuck} back, or give them up with \`pgorbit promote ${replica.name} --force\``,
+    `${replica.name} may lack commits that only ${names} had: bring ${names} back, or give them up with \`pgorbit promote ${replica.name} --force\``,
   ];
 }
 

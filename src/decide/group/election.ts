@@ -24,7 +24,7 @@ import { markUnheard, tellIfBehind } from './lost-wal.ts';
 import { awaitsNews } from './news.ts';
 import { proveByPromise } from './proof.ts';
 import { callOff, resume, unjoinedAbsentees } from './resume.ts';
-import { awaitedWriters } from './sole-copy.ts';
+import { awaitedWriters, writersLeftOut } from './sole-copy.ts';
 import { beforeUnknownTimeline, cannotReach, forkBefore, nextTimeline } from './timelines.ts';
 import { mayElect } from './quorum.ts';
 import {
@@ -250,7 +250,10 @@ export function elect(context: Context): boolean {
   const { promotion } = context.record;
   if (promotion?.phase !== 'promise' || isBackingOff(context, promotion)) return false;
   if (callOff(context, promotion)) return true;
-  return electAmong(context, promotion, withoutStopped(context, promisedMembers(context)));
+  const promised = withoutStopped(context, promisedMembers(context));
+  const left = writersLeftOut(context, promotion, namesOf(promised));
+  const counted = promised.filter(({ member }) => !left.includes(member.name));
+  return electAmong(context, promotion, counted);
 }
 
 /** Returns whether it has changed the record. Otherwise the election goes on waiting. */
@@ -563,9 +566,8 @@ function choose(
       byRestart(promotion, a, b) ||
       a.member.name.localeCompare(b.member.name),
   );
-  // A crashed primary that was started to send its WAL has replayed furthest, but may crash again.
-  const isMeant = promotion.operation !== null || promotion.source === promotion.primary;
-  const isRequested = promotion.planned || (isMeant && promotion.attempts === 0);
+  const isRequested =
+    promotion.planned || (promotion.operation !== null && promotion.attempts === 0);
   const wished =
     able.find(({ member }) => isRequested && member.name === promotion.candidate) ?? able[0];
   const [fullest] = replicas;

@@ -5,7 +5,6 @@
  */
 import type { Promotion } from '../../model/record.ts';
 import { type Context, covers, leaseOverMs } from './context.ts';
-import { awaitedWriters } from './sole-copy.ts';
 import { arePromisesAFence, askedMembers } from './witnesses.ts';
 
 /** After this time without its promise, the old primary counts as lost, as with a hung disk. */
@@ -53,7 +52,7 @@ export const awaitsOldPrimary = (context: Context, promotion: Promotion): boolea
 
 /** Whether the old primary is to start as a standby, so that its successor can stream the rest. */
 export const oldPrimaryServes = (context: Context, promotion: Promotion, best: string): boolean =>
-  (isHandOver(context, promotion) || awaitedWriters(context, promotion).includes(best)) &&
+  isHandOver(context, promotion) &&
   best === promotion.primary &&
   promotion.attempts === 0 &&
   context.report(best)?.failures === 0 &&

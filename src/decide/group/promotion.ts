@@ -2,7 +2,7 @@
  * Rules for the loss of a primary: restart it in place, promote a replica, and deal with promotions
  * that fail.
  */
-import { keepsCommits, leavesWal } from './commit-safety.ts';
+import { commitsAlone, keepsCommits, leavesWal } from './commit-safety.ts';
 import {
   candidates,
   leaseOverMs,
@@ -228,8 +228,10 @@ export function primaryDown(context: Context): boolean {
   // During `election_delay` the primary is restarted in place.
   const patient = context.heldFor(`lost:${record.term}`, true) < spec.electionDelayMs;
   const isFull = ranOutOfSpace(context) && !gone && !isAway;
-  const isDue =
-    spec.failover === 'automatic' && !isFull && (gone || report.cleanStop !== true) && !patient;
+  // An election has given the group back to it, and another one would find the same.
+  const isResumed = !gone && commitsAlone(spec, record) && report.term < record.term;
+  const hasFailed = gone || (report.cleanStop !== true && !isResumed);
+  const isDue = spec.failover === 'automatic' && !isFull && hasFailed && !patient;
   if (isDue && next === undefined && awaitsReplicas(context)) return false;
   if (isDue && next !== undefined) {
     if (gone && withholdsFailover(context, primary.name, next)) return false;
@@ -269,7 +271,9 @@ export function primaryDown(context: Context): boolean {
           ? 'failover is manual'
           : patient
             ? 'election_delay has not elapsed'
-            : `no replica can take over${whyNoReplica(context)}`;
+            : isResumed
+              ? 'it has WAL that no replica has'
+              : `no replica can take over${whyNoReplica(context)}`;
   context.tell({
     level: report.cleanStop === true ? 'info' : 'warning',
     kind: 'primary-restart',
@@ -305,18 +309,18 @@ export function promoted(context: Context): boolean {
   const { record, spec, input } = context;
   const { timelines } = record;
   const isOther = promotion.candidate !== promotion.primary || promotion.acceptLoss;
-  const isLossy = isOther && isShard(spec) && !keepsCommits(promotion, spec, record, input.seen);
-  const hasLeftWal = leavesWal(promotion, spec, record);
+  const isSafe = keepsCommits(promotion, spec, record, input.seen);
+  const isLossy = isOther && isShard(spec) && !isSafe;
   // The history may include timelines that failed candidates began before they were abandoned.
   context.change({
     primary: promotion.candidate,
     promotion: null,
     timelines: withTimelines(timelines, report.history ?? []),
     ...(isLossy && { lossyFailoverAt: new Date(input.date ?? 0).toISOString() }),
-    ...(isLossy && hasLeftWal && { isLossOpen: true }),
-    // With --accept-loss, a person has given up what the predecessors have.
-    ...(hasLeftWal &&
-      !promotion.acceptLoss && { lastLoss: { term, timeline: (report.timeline ?? 1) - 1 } }),
+    ...(isLossy && leavesWal(promotion, spec, record) && { isLossOpen: true }),
+    // On a volume, WAL is left behind only with --accept-loss, which gives it up.
+    ...(!isSafe &&
+      !traitsOf(spec).readsLeftWal && { lastLoss: { term, timeline: (report.timeline ?? 1) - 1 } }),
   });
   context.changeMember(promotion.candidate, { joined: true, provenIn: term, reinitAttempts: 0 });
   context.tell({

@@ -19,6 +19,7 @@ import {
 import { isDamaged, noteCheck } from './damage.ts';
 import { beginReinit } from './reinit.ts';
 import { commitsAlone } from './commit-safety.ts';
+import { hasPromised } from './sole-copy.ts';
 import { finish, RESULTS_KEPT } from './finish.ts';
 import { refuseForMaintenance } from './maintenance.ts';
 import { noNews, refuseUnknown } from './news.ts';
@@ -87,7 +88,9 @@ function cancel(context: Context, id: string, why: string): void {
 
 /** Whether the request takes over a promotion that may wait for a former primary (sole-copy.ts). */
 const endsWait = ({ spec, record }: Context, { force }: { force: boolean }): boolean =>
-  force && commitsAlone(spec, record) && record.operation?.kind !== 'promote';
+  force &&
+  commitsAlone(spec, record) &&
+  (record.operation?.kind !== 'promote' || record.promotion?.phase === 'promise');
 
 function wishOf(context: Context, request: OperateRequest): Wish {
   const { operation, promotion } = context.record;
@@ -199,7 +202,11 @@ function operationFor(
         );
       }
       if (request.member !== record.primary) refuseWithoutStorage(context, request.member);
-      const isAble = isElectable(context, request.member) || canTakeImage(context, request.member);
+      const isAble =
+        isElectable(context, request.member) ||
+        canTakeImage(context, request.member) ||
+        (record.promotion !== null &&
+          hasPromised(record, request.member, context.report(request.member)));
       if (request.member !== record.primary && !isAble) {
         refuseUnknown(context, request.member);
         throw new PgorbitError(

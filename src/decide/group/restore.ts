@@ -230,6 +230,9 @@ function giveUp(context: Context, restore: Restore, end: WalPosition | null): vo
   const system = changeSystem(context, restore, number, end);
   const { movesImage } = traitsOf(context.spec);
   if (movesImage) passOnKeptData(context, restore.member);
+  // All present data are set aside, and another database system numbers its timelines anew.
+  const { lastLoss: _, ...withoutLoss } = context.record;
+  context.record = withoutLoss;
   context.change({
     term: record.term + 1,
     primary: null,

@@ -5,24 +5,41 @@
 import { comparePositions, positionOf, type Context } from './context.ts';
 import { proveByPromise, startNewIncarnation } from './proof.ts';
 import { repairRecalled } from './recall.ts';
+import { awaitedWriters } from './sole-copy.ts';
 import { ABSENT_MS, askedMembers, hasAnswered, hasSeveralDisks } from './witnesses.ts';
 import type { MemberRecord, Promotion, WalPosition } from '../../model/record.ts';
 
+interface Promised {
+  member: MemberRecord;
+  position: WalPosition;
+}
+
 /**
- * Resumes the old primary if no member has more WAL. All members must have answered: if an absent
- * one had more, the timeline would get two histories, which PostgreSQL can't tell apart.
+ * Resumes the old primary if no member has more WAL. With voters, all members must have answered: if
+ * an absent one had more, the timeline would get two histories, which PostgreSQL can't tell apart.
+ * Without them, it resumes if it has WAL that no replica has.
  * @param promised the members whose promise counts
  */
 export function resume(
   context: Context,
   promotion: Promotion,
-  promised: readonly { member: MemberRecord; position: WalPosition }[],
+  promised: readonly Promised[],
 ): boolean {
   const { record } = context;
   const old = promised.find(({ member }) => member.name === promotion.primary);
-  if (old === undefined || promotion.attempts > 0 || !hasSeveralDisks(context)) return false;
-  const { name, restarts, stoppedSince } = old.member;
+  if (old === undefined || promotion.attempts > 0) return false;
+  const { name, stoppedSince } = old.member;
   if (stoppedSince !== undefined) return false;
+  if (record.timelines.some(({ timeline }) => timeline > old.position.timeline)) return false;
+  if (!hasSeveralDisks(context)) {
+    // As a standby it could send the rest, but might never open, and would take as long to recover.
+    const hasSoleCopy =
+      promotion.operation === null &&
+      awaitedWriters(context, promotion).includes(name) &&
+      promised.every((one) => one === old || comparePositions(one.position, old.position) < 0);
+    if (hasSoleCopy) giveBack(context, promotion, old, promised);
+    return hasSoleCopy;
+  }
   // A failover also ends here if the primary turns out to have been shut down, as for a reboot.
   const rebooted = promotion.operation === null && context.report(name)?.cleanStop === true;
   const hasMore = (other: string): boolean => {
@@ -33,11 +50,9 @@ export function resume(
   if (
     !(promotion.restart === true || rebooted) ||
     !askedMembers(context).every((member) => hasAnswered(context, member.name)) ||
-    Object.keys(record.members).some(hasMore) ||
-    record.timelines.some(({ timeline }) => timeline > old.position.timeline)
+    Object.keys(record.members).some(hasMore)
   )
     return false;
-  proveByPromise(context, promised, old.position);
   // Nobody waits for a member that has not joined, although it may have received WAL already.
   for (const { name: other, former, incarnation, automatic } of unjoinedAbsentees(context)) {
     startNewIncarnation(context, other, { reinitMethod: 'copy', ...(automatic && { automatic }) });
@@ -45,6 +60,18 @@ export function resume(
     if (former?.forked && former.replacedBy === incarnation)
       context.changeMember(other, { former: { ...former, replacedBy: incarnation + 1 } });
   }
+  giveBack(context, promotion, old, promised);
+  return true;
+}
+
+function giveBack(
+  context: Context,
+  promotion: Promotion,
+  old: Promised,
+  promised: readonly Promised[],
+): void {
+  const { name, restarts } = old.member;
+  proveByPromise(context, promised, old.position);
   context.change({ primary: name, promotion: null });
   repairRecalled(context, promotion);
   context.changeMember(name, { restarts: restarts + 1 });
@@ -52,9 +79,8 @@ export function resume(
     level: 'info',
     kind: 'primary-resumed',
     member: name,
-    message: `no member has more WAL than ${name}, which remains the primary in term ${record.term}`,
+    message: `no member has more WAL than ${name}, which remains the primary in term ${context.record.term}`,
   });
-  return true;
 }
 
 export const unjoinedAbsentees = (context: Context): MemberRecord[] =>

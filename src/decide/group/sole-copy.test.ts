@@ -43,15 +43,21 @@ describe.each([DEFAULT, WRITTEN, DATANODE])('after a crash with %o', (spec) => {
     return scene.report('n1', { goalTerm: 2 }).report('n2', promise('0/100'));
   };
 
-  it('the successor gets the WAL that only the primary has', () => {
+  it('a primary with WAL that no replica has starts again, however often it fails', () => {
     const scene = crashed();
     expect(scene.wait(30_000).promotion?.phase).toBe('promise');
-    expect(scene.report('n1', promise('0/900')).decide().promotion?.source).toBe('n1');
-    scene.report('n1', { pid: 101, ready: true, inRecovery: true, lsn: '0/900' });
-    expect(scene.decide().promotion).toMatchObject({
-      candidate: 'n2',
-      catchUp: { upstream: { member: 'n1' }, lsn: '0/900' },
-    });
+    expect(scene.report('n1', promise('0/900')).decide()).toMatchObject({ primary: 'n1', term: 2 });
+    scene.report('n1', { restarts: 2, failures: 3, state: 'failed' });
+    expect(scene.wait(60_000)).toMatchObject({ primary: 'n1', term: 2 });
+    expect(scene.member('n1').restarts).toBe(3);
+  });
+
+  it('a forced promotion ignores a writer that has more WAL, but may not run', () => {
+    const scene = crashed();
+    const predecessors = ['n1', 'n2'].map((member) => ({ member, host: 'h1' }));
+    Object.assign(scene.record!.promotion!, { predecessors, attempts: 1 });
+    scene.report('n1', promise('0/900')).report('n2', down(true)).ask(FORCE);
+    expect(scene.wait(5_000).promotion).toMatchObject({ phase: 'promote', candidate: 'n2' });
   });
 
   it('a replica that has all WAL is promoted, and nothing is kept or left open', () => {

@@ -5,7 +5,8 @@
  * counts only if the disk is out of reach.
  */
 import { acceptsLostCommits } from '../../model/commit.ts';
-import type { Promotion } from '../../model/record.ts';
+import type { GroupRecord, Promotion } from '../../model/record.ts';
+import type { MemberReport } from '../../model/report.ts';
 import { commitsAlone } from './commit-safety.ts';
 import { leaseOverMs, type Context } from './context.ts';
 import { BUSY_MS, voterSets } from './witnesses.ts';
@@ -22,8 +23,9 @@ function hasDisk(context: Context, name: string): boolean {
   const report = input.seen[name]?.report;
   if (report === undefined) return true;
   if (report.empty) return false;
+  // A server that is still recovering promises only when it has finished.
   if (report.promised?.term !== record.term)
-    return context.heldFor(`unread:${name}:${record.term}`, true) < BUSY_MS;
+    return context.heldFor(`unread:${name}:${record.term}`, report.state !== 'starting') < BUSY_MS;
   return report.incarnation === context.member(name).incarnation && !report.promised.astray;
 }
 
@@ -33,6 +35,36 @@ export function awaitedWriters(context: Context, election: Election): string[] {
   if (!commitsAlone(spec, record) || isForced(context, election)) return [];
   const writers = election.predecessors.map(({ member }) => member);
   return acceptsLostCommits(spec) ? writers.filter((name) => hasDisk(context, name)) : writers;
+}
+
+/**
+ * The predecessors whose promises a forced election ignores, once the requested member has promised.
+ * One with more WAL would be elected in its place, even if it can't run.
+ */
+export function writersLeftOut(
+  context: Context,
+  election: Election,
+  promised: readonly string[],
+): string[] {
+  const { operation } = context.record;
+  if (operation?.kind !== 'promote' || !promised.includes(operation.to)) return [];
+  if (!commitsAlone(context.spec, context.record) || !isForced(context, election)) return [];
+  return election.predecessors.flatMap(({ member }) => (member === operation.to ? [] : member));
+}
+
+/** Whether a forced promotion can take the election over for this member, which need not run. */
+export function hasPromised(
+  record: GroupRecord,
+  name: string,
+  report: MemberReport | null,
+): boolean {
+  const member = record.members[name];
+  return (
+    member?.role === 'replica' &&
+    member.joined &&
+    report?.incarnation === member.incarnation &&
+    report.promised?.term === record.term
+  );
 }
 
 /** Whether the election does without the WAL of no predecessor, although there is no quorum. */

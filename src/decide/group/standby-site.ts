@@ -18,6 +18,7 @@ import { newMember } from './members.ts';
 import { awaitsNews } from './news.ts';
 import { proveByTimeline, isToBeKept, startNewIncarnation } from './proof.ts';
 import { newestTimeline, nextTimeline } from './timelines.ts';
+import { isShard } from '../../model/commit.ts';
 import type { MemberRecord } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
 
@@ -129,6 +130,8 @@ export function takeOverSite(context: Context): boolean {
     term: record.term + 1,
     primary: null,
     voters: end === null ? [] : firstVoters(context, candidate),
+    // Each group has followed the other site by itself, up to a moment of its own.
+    ...(end === null && isShard(spec) && { isLossOpen: true }),
     promotion: {
       // No election is needed if it is known that the candidate has all WAL.
       phase: elects && end === null ? 'promise' : 'promote',

@@ -80,10 +80,11 @@ export async function rewindMember(member: Member, signal: AbortSignal): Promise
     });
     if (discarded !== undefined) {
       const { commits, firstMs, lastMs } = discarded;
+      const isQuorum = orders.spec.commit === 'quorum';
       member.tell({
-        level: 'info',
+        level: isQuorum ? 'info' : 'warning',
         kind: 'commits-discarded',
-        message: `${place.member}: the rewind has discarded ${countOf(commits)} that ${displayName(from)} never received, from ${fork} on timeline ${timeline} (${new Date(firstMs).toISOString()} to ${new Date(lastMs).toISOString()}); no quorum had confirmed them`,
+        message: `${place.member}: the rewind has discarded ${countOf(commits)} that ${displayName(from)} never received, from ${fork} on timeline ${timeline} (${new Date(firstMs).toISOString()} to ${new Date(lastMs).toISOString()}); ${isQuorum ? 'the quorum had not confirmed them' : 'clients may have been told that they succeeded'}`,
       });
     }
     await member.storage.releaseLeftWal();
