@@ -246,11 +246,10 @@ export const theDefaultMayLose: Decide = (input) =>
 export const lostCommitsAreErased: Decide = (input) => {
   const decision = decideGroup(input);
   if (decision.record === null) return decision;
-  const members = Object.values(decision.record.members).map(({ kept: _, ...one }) => [
-    one.name,
-    one,
-  ]);
-  return { ...decision, record: { ...decision.record, members: Object.fromEntries(members) } };
+  const record = structuredClone(decision.record);
+  for (const member of Object.values(record.members)) delete member.kept;
+  const isSame = Object.values(decision.record.members).every(({ kept }) => kept === undefined);
+  return isSame ? decision : { ...decision, record };
 };
 
 /** A primary that hangs is replaced as in a quorum group, although its commits wait for nobody. */

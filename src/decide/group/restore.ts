@@ -231,7 +231,7 @@ function giveUp(context: Context, restore: Restore, end: WalPosition | null): vo
   const { movesImage } = traitsOf(context.spec);
   if (movesImage) passOnKeptData(context, restore.member);
   // All present data are set aside, and another database system numbers its timelines anew.
-  const { lastLoss: _, ...withoutLoss } = context.record;
+  const { lastLoss: _lastLoss, ...withoutLoss } = context.record;
   context.record = withoutLoss;
   context.change({
     term: record.term + 1,
