@@ -4,10 +4,9 @@
  * or without TLS, or `pg_receivewal --synchronous`. Only the receiver being measured runs.
  */
 import { cleanUpWith } from '../test/support/cleanup.ts';
-import { runProgram } from '../test/support/program.ts';
 import { TestPostgres } from '../src/wal/testing/postgres.ts';
 import type { Bench, Row } from './lib/bench.ts';
-import { initialise, readLoad, tool, VERSION } from './lib/pgbench.ts';
+import { initialise, runLoad, VERSION } from './lib/pgbench.ts';
 import { cpuSeconds } from './lib/proc.ts';
 import {
   asynchronous,
@@ -79,13 +78,13 @@ export const bench: Bench = {
           await primary.value('checkpoint');
           await receiver.start();
           await waitFor(primary, receiver);
-          await load(uri, 8, ['-t', String(quick ? 50 : BEFORE_TRANSACTIONS)]);
+          await runLoad(uri, 8, ['-t', String(quick ? 50 : BEFORE_TRANSACTIONS)]);
           const pids = receiver.pids();
           const used = (): number => pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
           for (const clients of CLIENTS) {
             const seconds = quick ? 3 : 10;
             const before = used();
-            const { tps, errors } = await load(uri, clients, ['-T', String(seconds)]);
+            const { tps, errors } = await runLoad(uri, clients, ['-T', String(seconds)]);
             if (errors.length > 0) throw new Error(`pgbench: ${errors[0]}`);
             rows.push({
               round,
@@ -109,23 +108,6 @@ export const bench: Bench = {
     }
   },
 };
-
-async function load(
-  uri: string,
-  clients: number,
-  until: string[],
-): Promise<ReturnType<typeof readLoad>> {
-  const { code, stdout, stderr } = await runProgram(tool('pgbench'), [
-    '-n',
-    '-c',
-    String(clients),
-    '-j',
-    '2',
-    ...until,
-    uri,
-  ]);
-  return readLoad(code, stdout, stderr);
-}
 
 /**
  * Returns the medians of throughput and processor time, and the logger's throughput relative to

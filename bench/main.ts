@@ -24,6 +24,7 @@ const BENCHES: Record<string, () => Promise<{ bench: Bench }>> = {
   failover: () => import('./failover.ts'),
   monitoring: () => import('./monitoring.ts'),
   commit: () => import('./commit.ts'),
+  quorum: () => import('./quorum.ts'),
   undo: () => import('./undo.ts'),
   merge: () => import('./merge.ts'),
   up: () => import('./up.ts'),

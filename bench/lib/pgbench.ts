@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { PgorbitError } from '../../src/system/errors.ts';
-import { mustRun, startProgram, type Running } from '../../test/support/program.ts';
+import { mustRun, runProgram, startProgram, type Running } from '../../test/support/program.ts';
 import { cleanUpWith } from '../../test/support/cleanup.ts';
 
 /** The major version of Debian's PostgreSQL that the benchmarks use. */
@@ -39,6 +39,16 @@ export interface LoadResult {
   errors: string[];
   /** The exit code of pgbench. */
   code: number;
+}
+
+/**
+ * Runs TPC-B to its end.
+ * @param until the option -T or -t with its value
+ */
+export async function runLoad(uri: string, clients: number, until: string[]): Promise<LoadResult> {
+  const args = ['-n', '-c', String(clients), '-j', '2', ...until, uri];
+  const { code, stdout, stderr } = await runProgram(tool('pgbench'), args);
+  return readLoad(code, stdout, stderr);
 }
 
 /** A load that runs in the background. */

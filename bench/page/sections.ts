@@ -103,6 +103,21 @@ export const SECTIONS: Record<string, Section> = {
       },
     ],
   },
+  quorum: {
+    command: 'quorum',
+    tables: [
+      {
+        by: { clients: 'clients' },
+        cells: {
+          quorum: of('tps', { way: 'quorum' }),
+          '`async`': of('tps', { way: 'async' }),
+          'plain PostgreSQL': of('tps', { way: 'plain' }),
+          'ratio to `async`': over(of('tps', { way: 'quorum' }), of('tps', { way: 'async' })),
+          'ratio to plain': over(of('tps', { way: 'quorum' }), of('tps', { way: 'plain' })),
+        },
+      },
+    ],
+  },
   attach: { command: 'attach --volumes local --fs btrfs --scales 100', tables: [ATTACH] },
   volume: {
     command: 'volume --steps rate',
