@@ -1,7 +1,8 @@
 /** Ends the recovery of a server that accepts no connections, as `pg_ctl promote` does. */
 import { join } from 'node:path';
-import { rm, writeFile } from '../../system/paths/fs.ts';
+import { readdir, readFile, rename, rm, writeFile } from '../../system/paths/fs.ts';
 import { readPidFile } from '../../engine/pidfile.ts';
+import { SLOT } from '../../engine/upgrade/old-side.ts';
 import { task } from '../../system/account.ts';
 import { exists } from '../../system/durable.ts';
 import { sendSignal } from '../../system/proc.ts';
@@ -23,5 +24,20 @@ export const urgeTask = task(
       sendSignal(pid, 'SIGUSR1');
     }
     return false;
+  },
+);
+
+/** From PostgreSQL 17 on, a standby that has a logical slot does not start without `hot_standby`. */
+export const dropLogicalSlotsTask = task(
+  'drop-logical-slots',
+  async ({ dataDir }: { dataDir: string }): Promise<void> => {
+    const folder = join(dataDir, 'pg_replslot');
+    for (const name of await readdir(folder)) {
+      if (name.endsWith('.tmp')) continue;
+      const state = await readFile(join(folder, name, 'state'));
+      if (state.readUInt32LE(SLOT.database) === 0) continue;
+      // The server removes a folder of this name at its start.
+      await rename(join(folder, name), join(folder, `${name}.tmp`));
+    }
   },
 );

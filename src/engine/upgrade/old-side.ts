@@ -34,7 +34,7 @@ const FIRST_OF_USERS = 16_384;
 /** SEQ_MAGIC, in the special space at the end of a sequence's only page. */
 const SEQUENCE = { magic: 0x17_17, at: BLOCK - 8 };
 /** Offsets in a slot's file `state`: see ReplicationSlotOnDisk in replication/slot.c. */
-const SLOT = { database: 80, restartLsn: 96 };
+export const SLOT = { database: 80, restartLsn: 96 };
 
 export const copyInto = (
   folder: string,

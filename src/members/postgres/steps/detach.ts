@@ -3,7 +3,7 @@
  * it has received, accepts writes on a timeline of its own, and gets the marker file of another
  * cluster. This works without any other member, because the rest of the group may be lost.
  */
-import { urgeTask } from '../../../backup/copy/promote.ts';
+import { dropLogicalSlotsTask, urgeTask } from '../../../backup/copy/promote.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import { writeMarker } from '../../../volume/marker.ts';
 import { parseLsn } from '../../../system/lsn.ts';
@@ -151,9 +151,10 @@ async function promoteWithoutWorkers(member: Member, signal: AbortSignal): Promi
   const { place, server, environment } = member;
   const { account, machine } = environment;
   await stopped(member, signal);
+  const dataDir = await machine.reach(place.dataDir, account.user);
+  await account.run(dropLogicalSlotsTask, { dataDir });
   await startServer(member, 'standby', undefined, WITHOUT_WORKERS);
   await notePromotion(member);
-  const dataDir = await machine.reach(place.dataDir, account.user);
   for (; server.postmaster !== null; await member.sleep(POLL_MS, signal))
     if (await account.run(urgeTask, { dataDir, pid: server.postmaster.id.pid })) return;
   throw new PgorbitError('postgres-failed', `${place.member} has ended during its promotion`, {
