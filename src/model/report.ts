@@ -415,7 +415,12 @@ const clusterRef = object({ cluster: text, clusterId: text });
 export type ClusterRef = TypeOf<typeof clusterRef>;
 
 /** What leads from a database system to others, each as `DATABASE.NAME`. */
-const links = object({ subscriptions: texts, servers: texts });
+const links = object({
+  subscriptions: texts,
+  servers: texts,
+  /** The databases that can't be opened. What they have is unknown, and stays as it is. */
+  unreached: optional(texts),
+});
 export type Links = TypeOf<typeof links>;
 
 /** A standby that has been detached from its cluster. */

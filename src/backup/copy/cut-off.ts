@@ -92,9 +92,10 @@ export async function dropFormerLinks(sql: Sql): Promise<void> {
 const sentence = (text: string, names: string[]): string[] =>
   names.length === 0 ? [] : [`${text}: ${names.join(', ')}`];
 
-export const describeLinks = ({ subscriptions, servers }: Links): string[] => [
+export const describeLinks = ({ subscriptions, servers, unreached = [] }: Links): string[] => [
   ...sentence('subscriptions are disabled, and have no publisher', subscriptions),
   ...sentence('foreign servers have no address and no passwords', servers),
+  ...sentence("databases can't be opened, and would not be cut off after a repair", unreached),
 ];
 
 /** Cuts a copy off for good. @returns sentences for the user about what was changed */

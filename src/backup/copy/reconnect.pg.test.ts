@@ -65,6 +65,16 @@ describe.each(installedVersions())('PostgreSQL %i', (version) => {
     await reconnect(connect);
   });
 
+  it("names a database that can't be opened, and goes on with the others", async () => {
+    await server.value('create database broken');
+    await server.value("update pg_database set datcollate = 'xx_XX' where datname = 'broken'");
+    const done = { unreached: ['broken'], servers: expect.arrayContaining(['shop.far']) };
+    expect(await disconnect(connect)).toMatchObject(done);
+    expect(await reconnect(connect)).toMatchObject(done);
+    await server.value('drop database broken');
+    expect(await reconnect(connect)).toEqual({ subscriptions: [], servers: [], disabled: [] });
+  });
+
   it('leaves alone what has been pointed at a test system', async () => {
     await disconnect(connect);
     await ask(

@@ -3,6 +3,7 @@
  * table of the database postgres, so that it follows the data through failovers and backups. In
  * pg_catalog, the table is in no dump or publication, and no owner can make one of its name.
  */
+import { DatabaseError } from 'pg';
 import { withoutTriggers } from '../../engine/event-triggers.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import { inSession, type Sql } from '../../engine/sql.ts';
@@ -52,11 +53,32 @@ const STORE = `
   from json_to_recordset($1::json) as link(database oid, object oid, is_server bool, former text)
   on conflict (database, object, is_server) do update set former = excluded.former`;
 
+/** The SQLSTATEs with which a database refuses every session: damage, or a missing locale or library. */
+const CANNOT_OPEN = /^(?:0A|22|3D|58|XX)/;
+
+/** Like inEachDatabase(), but a database that can't be opened must not keep the others from use. */
+async function inEachThatOpens(
+  connect: Connect,
+  links: Links,
+  work: (sql: Sql, database: string) => Promise<void>,
+): Promise<void> {
+  await inEachDatabase({ connect }, async (sql, database) => {
+    try {
+      await sql.query('select', [], PATIENT);
+    } catch (error) {
+      if (!(error instanceof DatabaseError && CANNOT_OPEN.test(error.code ?? ''))) throw error;
+      (links.unreached ??= []).push(database);
+      return;
+    }
+    await work(sql, database);
+  });
+}
+
 /** It can be repeated after an interruption. */
 export function disconnect(connect: Connect): Promise<Links> {
   return inSession(connect('postgres'), async (own) => {
     const cut: Links = { subscriptions: [], servers: [] };
-    await inEachDatabase({ connect }, async (sql, database) => {
+    await inEachThatOpens(connect, cut, async (sql, database) => {
       const former = await sql.query(READ, [], PATIENT);
       if (former.length > 0) {
         if (!(await hasFormerLinks(own))) await own.query(withoutTriggers(CREATE), [], PATIENT);
@@ -109,7 +131,7 @@ export function reconnect(connect: Connect): Promise<Reconnected> {
     const done: Reconnected = { subscriptions: [], servers: [], disabled: [] };
     if (!(await hasFormerLinks(own))) return done;
     const [stored] = await own.query<{ links: string | null }>(STORED, [], PATIENT);
-    await inEachDatabase({ connect }, async (sql, database) => {
+    await inEachThatOpens(connect, done, async (sql, database) => {
       type Row = { name: string; isServer: boolean; enabled: boolean };
       await sql.query('begin');
       const rows = await sql.query<Row>(PUT_BACK, [stored!.links ?? '[]'], PATIENT);
@@ -126,7 +148,7 @@ export function reconnect(connect: Connect): Promise<Reconnected> {
       }
       await sql.query('commit', [], PATIENT);
     });
-    await dropFormerLinks(own);
+    if (done.unreached === undefined) await dropFormerLinks(own);
     return done;
   });
 }

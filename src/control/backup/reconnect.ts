@@ -41,10 +41,13 @@ export async function reconnectCluster(
   ).map((kind) => [...new Set(each.flatMap((one) => one[kind]))]) as [string[], string[], string[]];
   const { message, groups } = await startWorkers(control);
   const links = [...subscriptions, ...servers];
+  const unreached = each.flatMap((one) => one.unreached ?? []);
   const sentences = [
     links.length > 0 && `Connected again: ${links.join(', ')}`,
     disabled.length > 0 &&
       `These subscriptions stay disabled, because a publisher does not send changes twice: ${disabled.join(', ')}; run ALTER SUBSCRIPTION … ENABLE if the source no longer uses them, and the gap is acceptable`,
+    unreached.length > 0 &&
+      `These databases can't be opened: ${unreached.join(', ')}; run this again after their repair`,
     groups.length > 0 && message,
   ].filter(Boolean);
   return {

@@ -64,7 +64,12 @@ async function awaitArchivers(
   if (!(await hasArchiver(parts[0]!.system))) return;
   const time = Date.now() + (parts.length > 1 ? NEXT_MARK_MS : 0);
   progress.step(STEP);
-  await Promise.all(parts.map(({ system }) => awaitComplete(system, time, signal)));
+  await Promise.all(
+    // The file only tells how long to wait. A restore must work without it.
+    parts.map(({ system }) =>
+      awaitComplete(system, time, signal).catch(() => signal.throwIfAborted()),
+    ),
+  );
   progress.done();
 }
 
