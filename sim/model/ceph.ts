@@ -198,6 +198,7 @@ export function cephOf(agent: ModelAgent): Machine['ceph'] {
       backlogOf: (folder) => (clientAt(folder)?.state === 'hangs' ? 0 : null),
       // The model has neither keys nor single requests.
       requestsOf: async () => null,
+      epochOf: async () => null,
       keyDigestOf: async () => undefined,
       isStopped: (folder) => clientAt(folder)?.process.frozen === true,
     },

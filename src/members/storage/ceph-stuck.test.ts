@@ -15,11 +15,11 @@ const WATCH = [{ id: 1, object: 'rbd_header.1', isWatch: true }];
 async function stuckAt(momentAt: (second: number) => Moment): Promise<number | null> {
   let second = 0;
   const stuck = new StuckClient({ now: () => second * 1000 } as Clock);
-  for (; second < 120; second++) {
+  for (; second < 400; second++) {
     const { isDown, isFull, ...look } = momentAt(second);
     const read = () => (isDown ? Promise.reject(new Error('no answer')) : Promise.resolve(true));
-    const image = { hasObject: read, entries: read, osdMap: async () => ({ isFull }) };
-    const whole = { address: 'a', requests: write(1), isWriterWaiting: false, ...look };
+    const image = { hasObject: read, entries: read, osdMap: async () => ({ isFull, epoch: 9 }) };
+    const whole = { address: 'a', requests: write(1), epoch: 8, isWriterWaiting: false, ...look };
     await stuck.check(whole, image as unknown as RbdImage, 15_000);
     if (stuck.address !== null) return second;
   }
@@ -28,6 +28,7 @@ async function stuckAt(momentAt: (second: number) => Moment): Promise<number | n
 
 it.each<[string, (second: number) => Moment, number | null]>([
   ['waits while a new one is served', () => ({}), 15],
+  ['gets maps, and waits for an OSD that recovers', () => ({ epoch: 9 }), 310],
   ['waits as a new one does', () => ({ isDown: true }), null],
   ['waits for a full pool', () => ({ isFull: true }), null],
   ['still waits long after an outage', (s) => ({ isDown: s < 60 }), 70],

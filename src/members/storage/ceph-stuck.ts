@@ -10,12 +10,19 @@ import type { RbdImage } from '../../volume/ceph/image.ts';
 
 /** After an outage, a sound client has this long to find Ceph again. */
 const GRACE_MS = 10_000;
+/**
+ * An OSD serves reads of an object whose writes it holds back for a recovery or a scrub. A client that
+ * still gets maps is probably waiting for that, and has this long.
+ */
+const SLOW_OSD_MS = 300_000;
 const TIMEOUT_MS = 4_000;
 
 export interface ClientLook {
   address: string;
   /** Oldest first; null if the client does not say. */
   requests: readonly PendingRequest[] | null;
+  /** Of its map of the OSDs, if that is known. */
+  epoch: number | null;
   /** Whether it is a writer whose device completes nothing. A replica's may wait for its overlay. */
   isWriterWaiting: boolean;
 }
@@ -50,7 +57,9 @@ export class StuckClient {
       return;
     }
     const wait = this.#wait;
-    const isServed = await servesNewClient(image, awaited.object);
+    const epoch = await epochOfNewClient(image, awaited.object);
+    const isCurrent = epoch !== null && look.epoch !== null && look.epoch >= epoch;
+    const isServed = epoch !== null && (!isCurrent || now - wait.since >= SLOW_OSD_MS);
     wait.servedSince = isServed ? (wait.servedSince ?? this.#clock.now()) : null;
     // `now` is when the request was last seen, however long the new client has taken since.
     const isStuck = now - (wait.servedSince ?? now) >= GRACE_MS && now - wait.since >= patienceMs;
@@ -58,13 +67,17 @@ export class StuckClient {
   }
 }
 
-/** A read waits behind the object's writes at its OSD, but not behind those that a full pool holds back. */
-async function servesNewClient(image: RbdImage, object: string | undefined): Promise<boolean> {
+/** Null if the new client is not served, or if a full pool holds all writes back. */
+async function epochOfNewClient(
+  image: RbdImage,
+  object: string | undefined,
+): Promise<number | null> {
   const options = { timeoutMs: TIMEOUT_MS };
   try {
     await (object === undefined ? image.entries(options) : image.hasObject(object, options));
-    return !(await image.osdMap(options)).isFull;
+    const { isFull, epoch } = await image.osdMap(options);
+    return isFull ? null : epoch;
   } catch {
-    return false;
+    return null;
   }
 }

@@ -214,7 +214,8 @@ export class CephWatch {
     const { environment, folder, orders, open } = this.#of;
     const { clock, ceph } = environment.machine;
     const requests = ceph.clients.isStopped(folder) ? null : await ceph.clients.requestsOf(folder);
-    const look = { address, requests, isWriterWaiting };
+    const epoch = requests?.length ? await ceph.clients.epochOf(folder) : null;
+    const look = { address, requests, epoch, isWriterWaiting };
     await this.#stuck.check(look, open(this.#stopped.signal), stallTimeoutOf(orders().spec));
     this.#askClientAt = clock.now() + ASK_CLIENT_MS;
   }

@@ -235,6 +235,12 @@ export const CEPH_CLIENTS = {
       .then(requestsIn)
       .catch(() => null),
 
+  /** The epoch of the client's map of the OSDs. Null if the client does not answer. */
+  epochOf: (folder: string): Promise<number | null> =>
+    administer(folder, { prefix: 'perf dump', logger: 'objecter', format: 'json' })
+      .then((text) => (JSON.parse(text) as { objecter: { map_epoch: number } }).objecter.map_epoch)
+      .catch(() => null),
+
   keyDigestOf,
 
   /** Whether a signal has stopped one of the client's processes. */
