@@ -64,7 +64,7 @@ const NEEDS_GTM =
   /^(?:nextval|currval|lastval|setval|set_config|txid_.*|lo_.*|loread|lowrite|has_.*|to_reg.*|ts_rewrite|format_type|\w+_description|version|inet_(?:client|server)_.*|pgxc_.*|pg_(?!typeof|size_pretty|column_|collation_for|sleep|input_|lsn).*)$/;
 const USES_SEQUENCE = /^(?:(?:pgxc_)?nextval|currval|lastval|setval)$/;
 /** The words of code that may evaluate the default of a column. */
-const USES_DEFAULTS = /\b(?:insert|copy|default|execute)\b/i;
+const USES_DEFAULTS = /\b(?:insert|copy|execute)\b|\bupdate\b.*\bdefault\b/is;
 /** Built-in functions that execute a query which they get as a string. */
 const RUNS_QUERIES = /^(?:(?:query|table|schema|database)_to_xml.*|ts_stat|crosstab\d?|connectby)$/;
 /** Built-in functions that are not immutable only because they depend on the session's settings. */

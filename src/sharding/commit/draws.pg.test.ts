@@ -121,6 +121,19 @@ describeEngines(suiteVersions(18), (engine, version) => {
     await answer;
   });
 
+  it.each([['begin read only', `select case when false then ${NEXT} end`], ['select declared()']])(
+    'does not wait for what draws nothing: %s',
+    async (...way) => {
+      const client = await session();
+      await client.query(`create or replace function declared() returns int language plpgsql
+      as $$ declare n int default 1; begin return n; end $$`);
+      for (const sql of way.slice(0, -1)) await client.query(sql);
+      await loseQuorum();
+      await drawElsewhere();
+      expect((await client.query(way.at(-1)!)).rowCount).toBe(1);
+    },
+  );
+
   it('gives an error if the wait is canceled, or the gtm crashes meanwhile', async () => {
     const [canceled, waiting] = [await session(), await session()];
     await loseQuorum();

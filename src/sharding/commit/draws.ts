@@ -73,4 +73,13 @@ export class Draws {
     const confirming = nodes.confirm(GTM, pending.gtm, pending.written);
     return confirming && interrupts.during(confirming);
   }
+
+  /** Like secure(), in the middle of a statement: by its end, the gtm may be another server. */
+  secureNow(gtm: Backend, written: Lsn): Promise<void> | undefined {
+    const isExpected = this.#isExpected;
+    this.add(gtm, written);
+    const securing = this.secure();
+    this.#isExpected = isExpected;
+    return securing;
+  }
 }

@@ -175,7 +175,8 @@ export abstract class Executor {
 
   protected expectDraws(draws: Effects['draws'], { maxRows }: Request): void {
     const { transaction } = this.context;
-    if (draws === null || (draws === 'default' && !transaction.isExplicit)) return;
+    if (draws === null || (transaction.isExplicit ? transaction.isReadOnly : draws === 'default'))
+      return;
     const goesOn = draws === 'cursor' || (draws === 'now' && maxRows > 0);
     transaction.draws.expect(goesOn && transaction.status !== 'I');
   }

@@ -257,7 +257,7 @@ async function listedRows(
     );
     // A set-returning function has made several rows out of one.
     if (answers.length !== 1) return null;
-    if (draws) transaction.draws.add(line.backend, parseLsn(answers[0]!.at(-1)!));
+    if (draws) await transaction.draws.secureNow(line.backend, parseLsn(answers[0]!.at(-1)!));
     for (const [i, { use }] of some.entries()) use(answers[0]![i] ?? null);
   }
   return { columns: columns.map(({ name }) => name), rows };

@@ -466,7 +466,8 @@ function drawsOf(statement: Node, found: Inspection, { routines }: Tables): Effe
     return kind === 'DeclareCursorStmt' ? 'cursor' : 'now';
   const addsRows = kind !== 'UpdateStmt' && kind !== 'DeleteStmt';
   const drawing = found.targets.filter((one) => {
-    if (one.kind === 'local') return addsRows || found.runsCode;
+    if (one.kind === 'local' && (found.runsCode || one.columns.length === 0))
+      return addsRows || found.runsCode;
     const defaults =
       addsRows && kind !== 'InsertStmt'
         ? one.columns.flatMap((column) => column.default ?? [])
