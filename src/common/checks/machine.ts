@@ -86,10 +86,10 @@ export async function checkMachine(input: CheckInput): Promise<HostCheck> {
     ),
     ...changedProxies(before, after)
       .filter((proxy) => proxy.hosts.some((host) => hosts.includes(host)))
-      .map(({ certificate, pgbouncer }) => async () => {
+      .map(({ certificate, pgbouncer, isKnown }) => async () => {
         if (pgbouncer !== undefined) {
           await requirePgBouncer(pgbouncer.settings);
-          if (input.isInherited !== true) await refuseUnfitVersion(pgbouncer);
+          if (input.isInherited !== true && isKnown !== true) await refuseUnfitVersion(pgbouncer);
         }
         if (certificate !== undefined) await readOwnCertificate(certificate);
       }),

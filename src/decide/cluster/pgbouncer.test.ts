@@ -51,6 +51,13 @@ test.each([
   expect(changedProxies(pooling, specOf({ pgbouncer }))).toMatchObject([{ hosts }]);
 });
 
+test('only a change that can add a hole may be refused for it', () => {
+  const sessions = specOf({ pgbouncer: { mode: 'session' } });
+  expect(changedProxies(pooling, sessions)).toMatchObject([{ isKnown: true }]);
+  expect(changedProxies(sessions, pooling)).toMatchObject([{ isKnown: false }]);
+  expect(changedProxies(null, sessions)).toMatchObject([{ isKnown: false }]);
+});
+
 test.each([
   [{ '107350': 'fixed' }, 'this is no CVE ID'],
   [{ 'CVE-2026-107350': true }, 'CVE-2026-107350'],

@@ -48,6 +48,8 @@ interface ProxyNeeds {
   hosts: string[];
   certificate: CertificateFiles | undefined;
   pgbouncer: Pick<PgBouncerSettings, 'settings' | 'mode' | 'cves'> | undefined;
+  /** Whether these hosts already run a PgBouncer that has all the holes of this one. */
+  isKnown?: boolean;
 }
 
 const needsOf = (spec: ClusterSpec): ProxyNeeds[] =>
@@ -67,6 +69,14 @@ export function changedProxies(before: ClusterSpec | null, after: ClusterSpec): 
     JSON.stringify([certificate, pgbouncer?.settings, pgbouncer?.mode, pgbouncer?.cves]);
   return needsOf(after).map((needs) => ({
     ...needs,
+    isKnown: needs.hosts.every((host) =>
+      old.some(
+        ({ hosts, pgbouncer }) =>
+          hosts.includes(host) &&
+          pgbouncer !== undefined &&
+          (pgbouncer.mode === needs.pgbouncer?.mode || needs.pgbouncer?.mode === 'session'),
+      ),
+    ),
     hosts: needs.hosts.filter(
       (host) => !old.some((one) => one.hosts.includes(host) && textOf(one) === textOf(needs)),
     ),
