@@ -80,9 +80,12 @@ groups:
     const home = join(first.home, 'test/h1/members/main/n1');
     await expect.poll(() => readdir(home)).not.toContain('source.key');
     expect(await readFile(join(home, 'replication.pass'), 'utf8')).not.toContain('secret');
+    const { term } = await first.group();
     await first.kill('n1');
+    await expect
+      .poll(async () => (await first.group()).term, { timeout: SLOW_MS })
+      .toBeGreaterThan(term);
     await first.waitHealthy({ timeoutMs: 180_000 });
-    expect((await first.primary()).name).toBe('n2');
     expect((await first.cli('sql', '-c', 'table t')).stdout).toContain('42');
   });
 });
