@@ -80,7 +80,7 @@ async function expectProgress(): Promise<void> {
 
 step('`up` runs a PgBouncer on each host, and `uri --endpoint` leads there', async () => {
   cluster = await tour.open();
-  const inDefaultMode = manifest().replace(', mode: transaction', '');
+  const inDefaultMode = manifest().replace(', mode: transaction', ', drain: 30s');
   const [hole] = openHoles((await findPgBouncer())!.version, { mode: 'session' });
   if (hole !== undefined)
     await expect(cluster.up(inDefaultMode.replace(ANY_VERSION, ''))).rejects.toThrow(hole);
@@ -132,9 +132,11 @@ step(
     await session.query("begin; insert into pgbench_history (filler) values ('session')");
     const late = await connectTo(via('h3'));
     const switchover = cluster.must('switchover', 'n3');
-    await expect
+    const waiting = expect
       .poll(async () => JSON.stringify(await cluster.group()), WAIT)
       .toContain('waiting for running statements');
+    // A refusal of the switchover says more than the end of the poll.
+    await Promise.race([waiting, switchover]);
     await session.query('commit');
     await switchover;
     await expect(session.query('select')).rejects.toThrow(ENDED);

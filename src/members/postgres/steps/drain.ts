@@ -6,6 +6,7 @@
 import { hasProxy } from '../../../engine/routed-rules.ts';
 import { drainMsOf } from '../../../manifest/routers.ts';
 import { PROBE_APPLICATION } from '../../pgbouncer/files.ts';
+import { hasCode } from '../../../system/errors.ts';
 import { sleep } from '../../../system/lifecycle.ts';
 import { mayKeepWriting } from '../may-write.ts';
 import type { Member } from '../member.ts';
@@ -101,6 +102,8 @@ async function watch(
         });
       if (isOver(clients!)) return;
     } catch (error) {
+      // A busy server is the one whose statements need the wait most.
+      if (hasCode(error, 'timed-out')) continue;
       member.environment.log.warn({ err: error }, 'the running statements are not known');
       return;
     }
