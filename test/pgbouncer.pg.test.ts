@@ -132,11 +132,9 @@ step(
     await session.query("begin; insert into pgbench_history (filler) values ('session')");
     const late = await connectTo(via('h3'));
     const switchover = cluster.must('switchover', 'n3');
-    const waiting = expect
+    await expect
       .poll(async () => JSON.stringify(await cluster.group()), WAIT)
       .toContain('waiting for running statements');
-    // A refusal of the switchover says more than the end of the poll.
-    await Promise.race([waiting, switchover]);
     await session.query('commit');
     await switchover;
     await expect(session.query('select')).rejects.toThrow(ENDED);
