@@ -8,7 +8,7 @@ import { afterAll, beforeAll, expect, onTestFailed, onTestFinished, test } from 
 import { FolderStore } from '../src/backup/folder-store.ts';
 import { describeEngines } from '../src/sharding/testing/engines.ts';
 import { sleep } from '../src/system/lifecycle.ts';
-import { WITH_LONG } from '../src/system/testing/long-tests.ts';
+import { longTest, WITH_LONG } from '../src/system/testing/long-tests.ts';
 import { SEED, seeded } from '../src/system/testing/random.ts';
 import { TestCluster } from './support/cluster.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
@@ -225,13 +225,16 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await audit(at, []);
   });
 
-  test('`--at end` gives the moment of the backup, and a time before all marks is refused', async () => {
-    const refused = await cluster.cli('restore', '--as', 'early', '--at', '1 hour ago');
-    expect(refused.stderr).toContain('no consistent moment was marked before');
-    const { said, at } = await restore('--at', 'end');
-    expect(said).not.toContain('the last consistent moment');
-    await audit(at, []);
-  });
+  longTest(
+    '`--at end` gives the moment of the backup, and a time before all marks is refused',
+    async () => {
+      const refused = await cluster.cli('restore', '--as', 'early', '--at', '1 hour ago');
+      expect(refused.stderr).toContain('no consistent moment was marked before');
+      const { said, at } = await restore('--at', 'end');
+      expect(said).not.toContain('the last consistent moment');
+      await audit(at, []);
+    },
+  );
 
   /** A dangling link lets the records of damage be listed, but not written, as on a full disk. */
   const truncateUnrecorded = async (segment: string) => {
@@ -249,8 +252,12 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     expect(run).toMatchObject({ code: 3, stderr: expect.stringContaining(UNTOLD) });
   };
   const damages = [
-    ['missing', rm, restoreWarns],
-    ...(WITH_LONG ? ([['empty', truncate, verifyWarns]] as const) : []),
+    ...(WITH_LONG
+      ? ([
+          ['missing', rm, restoreWarns],
+          ['empty', truncate, verifyWarns],
+        ] as const)
+      : []),
     ['empty, even if that cannot be recorded', truncateUnrecorded, verifyWarns],
   ] as const;
   test.for(damages)(
