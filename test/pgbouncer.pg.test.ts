@@ -80,7 +80,7 @@ async function expectProgress(): Promise<void> {
 
 step('`up` runs a PgBouncer on each host, and `uri --endpoint` leads there', async () => {
   cluster = await tour.open();
-  const inDefaultMode = manifest().replace(', mode: transaction', ', drain: 30s');
+  const inDefaultMode = manifest().replace(', mode: transaction', '');
   const [hole] = openHoles((await findPgBouncer())!.version, { mode: 'session' });
   if (hole !== undefined)
     await expect(cluster.up(inDefaultMode.replace(ANY_VERSION, ''))).rejects.toThrow(hole);
