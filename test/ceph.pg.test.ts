@@ -126,6 +126,17 @@ describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000
     expect((await cluster.cli('logs', 'n1')).stdout).toContain('automatic recovery in progress');
   });
 
+  test('keeps the overlay of a replica that was promoted by hand, until it is given up', async () => {
+    const { cluster, ask } = await up();
+    await ask('select pg_promote(false)', 'n2');
+    await expect
+      .poll(async () => (await cluster.cli('status')).stdout, WAIT)
+      .toContain('pgorbit reinit n2 --accept-loss');
+    await cluster.must('reinit', 'n2', '--accept-loss');
+    await healthy(cluster);
+    expect(await ask('table notes', 'n2')).toBe('first');
+  });
+
   test('adds a replica while a checkpoint does not end', async () => {
     const { cluster, ask } = await up(() => ({ replicas: 0 }));
     const pid = Number(

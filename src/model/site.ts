@@ -108,6 +108,8 @@ export interface SiteGroup {
   timelines: GroupRecord['timelines'];
   /** The highest timeline that was assigned on that site, whether or not it was begun. */
   newest: number;
+  /** The last timeline of which a promotion on that site may have left acknowledged commits behind. */
+  lossyTimeline?: number;
   /** The logical slots of the leader that would outlast its promotion. Absent if there are none. */
   slots?: string[];
 }

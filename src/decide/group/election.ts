@@ -19,8 +19,9 @@ import {
   positionOf,
   type Context,
 } from './context.ts';
+import { commitsAlone } from './commit-safety.ts';
 import { endpoint } from './goals.ts';
-import { markUnheard, tellIfBehind } from './lost-wal.ts';
+import { markUnheard, markUnheardLoggers, tellIfBehind } from './lost-wal.ts';
 import { awaitsNews } from './news.ts';
 import { proveByPromise } from './proof.ts';
 import { callOff, resume, unjoinedAbsentees } from './resume.ts';
@@ -289,6 +290,8 @@ export function electAmong(
   tellIfBehind(context, promotion, best);
   const { hasAllWal: _, ...withLoss } = promotion;
   const hasHeardAll = writers.length === promotion.predecessors.length;
+  if (!hasHeardAll && commitsAlone(context.spec, context.record))
+    markUnheardLoggers(context, best.has);
   beginPromotion(context, hasHeardAll ? promotion : withLoss, nomination, promised);
   tellElected(context, nomination, [...promised, ...set]);
   return true;

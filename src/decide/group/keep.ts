@@ -25,8 +25,12 @@ export const keptUnlessRewound = (context: Context, incarnation: number, why: st
 /** Call it before the member's incarnation is increased. */
 export function keepUnlessRewound(context: Context, name: string, why: string): void {
   const { role, incarnation, joined, kept } = context.member(name);
-  // A logger has no rows, and a replica on Ceph no folder that could be set aside.
-  if (role === 'logger' || (role === 'replica' && traitsOf(context.spec).movesImage)) return;
+  // A logger is never rewound: lost-wal.ts compares its WAL with the group's.
+  if (role === 'logger') return;
+  // On Ceph, only the overlay of a server that has left recovery has commits that the image lacks.
+  const report = context.report(name);
+  const hasWritten = report?.overlay !== undefined && report.inRecovery === false;
+  if (role === 'replica' && traitsOf(context.spec).movesImage && !hasWritten) return;
   // The data of an earlier finding may still be in the member's folder.
   if (kept !== undefined && kept.incarnation >= incarnation - Number(!joined)) return;
   context.changeMember(name, { kept: keptUnlessRewound(context, incarnation, why) });
@@ -50,5 +54,5 @@ export function keepIfLeftBehind(context: Context, name: string): void {
   const isLeft = isKnown
     ? position.timeline <= lastLoss.timeline && forkBefore(timelines, position) !== undefined
     : provenIn < lastLoss.term;
-  if (isLeft) keepUnlessRewound(context, name, `term ${lastLoss.term} began without its WAL`);
+  if (isLeft) keepUnlessRewound(context, name, 'a primary was promoted without its WAL');
 }

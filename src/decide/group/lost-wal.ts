@@ -49,11 +49,25 @@ export function markUnheard(
     ? 'likely'
     : 'possible';
   for (const { name, unheard } of askedMembers(context)) {
-    const promised = context.report(name)?.promised;
-    const heard = promised?.term === context.record.term && comparePositions(promised, best) <= 0;
+    const heard = hasAtMost(context, name, best);
     if (voters.has(name) && !heard && !electors.includes(name) && unheard !== 'likely')
       context.changeMember(name, { unheard: loss });
   }
+}
+
+/**
+ * After an election that did without a writer: marks the loggers that may have more WAL than the new
+ * primary. They would cut it off by themselves, and may have its only copy.
+ */
+export function markUnheardLoggers(context: Context, best: WalPosition): void {
+  for (const { name, role } of askedMembers(context))
+    if (role === 'logger' && !hasAtMost(context, name, best))
+      context.changeMember(name, { unheard: 'likely' });
+}
+
+function hasAtMost(context: Context, name: string, best: WalPosition): boolean {
+  const promised = context.report(name)?.promised;
+  return promised?.term === context.record.term && comparePositions(promised, best) <= 0;
 }
 
 /** Reports it if an election has found the old primary behind another member. */

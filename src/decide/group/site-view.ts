@@ -42,4 +42,6 @@ export interface SiteUpstream {
   timelines: GroupRecord['timelines'];
   /** The highest timeline that was assigned on the other site, whether or not it was begun. */
   newest: number;
+  /** The last timeline of which a promotion there may have left acknowledged commits behind. */
+  lossyTimeline?: number;
 }

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest';
+import type { OverlayReport } from '../../model/ceph.ts';
 import type { GroupSpec } from '../../model/spec.ts';
 import { onlyByForce } from './election-wait.ts';
 import { down, Scene } from './testing/build.ts';
@@ -110,6 +111,28 @@ it('a written `commit: async` fails over, and keeps the members that were left b
   expect(scene.member('n3')).toMatchObject({ incarnation: 2, kept: { incarnation: 1 } });
   scene.ask({ kind: 'reinit', group: 'main', member: 'n3', acceptLoss: true });
   expect(scene.member('n3')).toMatchObject({ givenUp: 2, kept: { incarnation: 0 } });
+});
+
+it.each([
+  ['0/500', { incarnation: 2, kept: { incarnation: 1, loss: 'likely' } }],
+  ['0/100', { incarnation: 1 }],
+])('a logger that returns with WAL up to %s is compared before it follows', (lsn, after) => {
+  const scene = local(WRITTEN, ['n1', 'n2', 'n3']);
+  scene.spec.members['n3']!.role = scene.member('n3').role = 'logger';
+  scene.quiet('n1').quiet('n3').report('n2', { streamingFrom: null }).decide(60_000);
+  expect(promoteN2(scene).member('n3').goal).toEqual({ kind: 'promise' });
+  scene.report('n3', promise(lsn)).decide();
+  expect(scene.member('n3')).toMatchObject({ ...after, goal: { kind: 'follow' } });
+});
+
+it('on Ceph, only the overlay of a replica that has accepted writes is kept', () => {
+  const scene = new Scene();
+  scene.spec.isOnCeph = true;
+  const stray = { timeline: 2, streamingFrom: null, overlay: { snapshot: 's' } as OverlayReport };
+  scene.report('n1', { history: [] }).report('n2', { ...stray, inRecovery: false });
+  scene.report('n3', stray).decide();
+  expect(scene.member('n2')).toMatchObject({ incarnation: 2, kept: { incarnation: 1 } });
+  expect([scene.member('n3').incarnation, scene.member('n3').kept]).toEqual([2, undefined]);
 });
 
 it('a forced promotion of a datanode stays open until a person accepts the loss', () => {

@@ -140,6 +140,21 @@ describe('a group on a standby site', () => {
     expect(scene.member('n1')).toMatchObject({ incarnation: 2, reinitMethod: 'rewind' });
   });
 
+  test.each([
+    [{}, undefined],
+    [{ lossyTimeline: 1 }, 1],
+  ])('keeps commits after a fork only if they may have been acknowledged: %o', (loss, kept) => {
+    const scene = standby();
+    scene.report('n1', { streamingFrom: null, lsn: '0/300', received: '0/300' });
+    const timelines = [{ timeline: 3, begin: '0/200' }];
+    scene.site = view({ upstream: upstream({ timelines, newest: 3, ...loss }) });
+    scene.decide();
+    expect([scene.member('n1').incarnation, scene.member('n1').kept?.incarnation]).toEqual([
+      2,
+      kept,
+    ]);
+  });
+
   test('rewinds members with WAL from after a fork on the other site', () => {
     const scene = standby();
     scene.report('n1', { streamingFrom: null, lsn: '0/300', received: '0/300' });

@@ -44,6 +44,10 @@ export function learnTimelines(context: Context): boolean {
   const timelines = withTimelines(record.timelines, begun ?? []);
   if (timelines === record.timelines) return false;
   context.change({ timelines });
+  // The members here may have commits that the other site's new primary lacks.
+  const timeline = input.site?.upstream?.lossyTimeline ?? 0;
+  if (record.standbySite === true && timeline > (record.lastLoss?.timeline ?? 0))
+    context.change({ lastLoss: { term: record.lastLoss?.term ?? 0, timeline } });
   return true;
 }
 

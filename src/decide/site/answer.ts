@@ -45,6 +45,7 @@ export function groupAnswer(record: GroupRecord, seen: Reports, now: number): Si
     position: positionIn(report),
     timelines: record.timelines,
     newest: newestTimeline(record, seen),
+    ...(record.lastLoss && { lossyTimeline: record.lastLoss.timeline }),
     ...(slots.length > 0 && { slots }),
   };
 }

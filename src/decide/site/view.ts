@@ -47,6 +47,7 @@ export function siteView(
             systemIdentifier: there.systemIdentifier,
             timelines: there.timelines,
             newest: there.newest,
+            ...(there.lossyTimeline !== undefined && { lossyTimeline: there.lossyTimeline }),
           },
   };
 }

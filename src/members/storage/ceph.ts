@@ -9,6 +9,8 @@ import { formatBytes } from '../../common/units.ts';
 import type { ClientPurpose, Marker } from '../../contract/member-files.ts';
 import { deviceSize, imageName, type OverlayReport, type WriterRequest } from '../../model/ceph.ts';
 import type { DiskSpace } from '../../model/disk.ts';
+import type { MemberRecord } from '../../model/record.ts';
+import { keeps } from '../../model/repair.ts';
 import type { MemberProblem, MemberReport } from '../../model/report.ts';
 import type { KeptFolder } from '../../model/restore.ts';
 import { stallTimeoutOf } from '../../model/stall.ts';
@@ -401,9 +403,20 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
     await super.discard();
   }
 
+  /** An overlay can't be set aside, so one that is to be kept stays where it is. */
+  async #dropOverlayUnless(kept: MemberRecord['kept']): Promise<void> {
+    const { dir, member } = this.place;
+    const holding = await holdingOf(this.place, this.#machine);
+    if (holding.kind === 'data' && keeps(kept, holding.marker.incarnation || Infinity))
+      throw new PgorbitError('unsafe', kept.message, {
+        hint: `copy ${dir} to recover the rows, and then give them up with \`pgorbit reinit ${member} --accept-loss\``,
+      });
+    await this.#dropOverlay();
+  }
+
   /** In the image, only a restore sets data aside. They stay until a person discards them. */
-  override async setAside(): Promise<void> {
-    if (!this.#holdsImage) return this.#dropOverlay();
+  override async setAside(kept?: MemberRecord['kept']): Promise<void> {
+    if (!this.#holdsImage) return this.#dropOverlayUnless(kept);
     const { goal, record } = this.orders();
     const number = record.replaced?.at(-1)?.number;
     if (goal.kind !== 'restore' || number === undefined)
