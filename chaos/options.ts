@@ -8,7 +8,7 @@ import { TOPOLOGIES, topologyOf, type TopologyName } from './topologies.ts';
 export const USAGE = `usage: npm run chaos -- [--rounds N] [--seed S] [--jobs N] [--topology T|all] [--postgres 15|18]
                         [--longest SECONDS] [--faults KIND,KIND,...]... [--verbose] [--json]
 
-  --topology  ${TOPOLOGIES.join(', ')}; by default the seed chooses any but two, wal, ceph, pgbouncer and shared
+  --topology  ${TOPOLOGIES.join(', ')}; by default the seed chooses any but wal, ceph, pgbouncer and shared
   --longest   the most time that the faults of a round take (16)
   --faults    a round with these faults, one after the other; repeat it for further rounds:
               ${FAULT_KINDS.join(', ')}
@@ -23,7 +23,7 @@ const MIXTURE: readonly TopologyName[] = [
   'local-replicas',
   'routed',
   'three-node',
-  'local-replicas',
+  'two',
   'five',
   'network',
   'network',

@@ -1,9 +1,10 @@
 /**
- * `npm run chaos:sharded [-- --one-machine --citus --rounds N]` deploys examples/sharded.yaml or
+ * `npm run chaos:sharded [-- --one-machine --citus --two --rounds N]` deploys examples/sharded.yaml or
  * examples/citus.yaml with the steps of a Postgres-XC deployment. Under load, it kills the primary
  * of a datanode, the primary of the gtm (the group that records commit decisions) and a
  * coordinator. Then it replaces a datanode and restores a backup. Each host has its own network
- * namespace, unless `--one-machine` is given. The program needs root.
+ * namespace, unless `--one-machine` is given. With `--two`, the groups have no loggers. The program
+ * needs root.
  */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -12,10 +13,12 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import type { StatusDocument } from '../src/model/api.ts';
 import type { Client } from 'pg';
+import { serverChildren } from '../src/engine/children.ts';
 import { childrenOf } from '../src/system/proc.ts';
 import { sleep } from '../src/system/lifecycle.ts';
 import { ensureBuilt, ROOT } from '../test/support/built.ts';
 import { cleanUpAll } from '../test/support/cleanup.ts';
+import { buildRelease } from '../test/support/releases.ts';
 import { audit, BANK, connect, runAt, Transfers } from '../test/support/transfers.ts';
 import { makeHomes, onThisComputer } from './computer.ts';
 import { ChaosHost } from './host.ts';
@@ -26,6 +29,7 @@ const { values: options } = parseArgs({
   options: {
     'one-machine': { type: 'boolean' },
     citus: { type: 'boolean' },
+    two: { type: 'boolean' },
     rounds: { type: 'string', default: '1' },
     inside: { type: 'string' },
   },
@@ -46,10 +50,11 @@ async function deploy(folder: string, lab: string): Promise<void> {
     new Lab(lab).clients.map(async (place) => new ChaosHost(await onThisComputer(folder, place))),
   );
   const [first, ...others] = hosts as [ChaosHost, ...ChaosHost[]];
-  const example = await readFile(
+  const whole = await readFile(
     join(ROOT, 'examples', options.citus ? 'citus.yaml' : 'sharded.yaml'),
     'utf8',
   );
+  const example = options.two ? whole.replaceAll(/^.*role: logger.*\n/gm, '') : whole;
   const manifest = join(folder, 'sharded.yaml');
   await writeFile(
     manifest,
@@ -117,7 +122,7 @@ async function killUnderLoad(host: ChaosHost, uris: string[], victim: string): P
     const killed = await find();
     const watcher = await connect(uris[1]!);
     // The sessions of a coordinator are in its worker, which would otherwise end them in order.
-    const workers = killed.name === victim ? childrenOf(killed.pid!) : [];
+    const workers = killed.name === victim ? childrenOf(killed.pid!) : await holdWal(killed.pid!);
     for (const pid of [...workers, killed.pid!]) process.kill(pid, 'SIGKILL');
     const ms = await untilNothingPrepared(watcher).finally(() => watcher.end());
     for (let i = 0; i < 3; i += 1) await load.progress();
@@ -125,7 +130,9 @@ async function killUnderLoad(host: ChaosHost, uris: string[], victim: string): P
     say(
       `kill -9 of ${killed.name}: ${next.name} serves now; nothing was left prepared after ${ms} ms`,
     );
-    assert(killed.name === victim || next.name !== killed.name, 'no replica has taken over');
+    // Without a quorum, a primary with WAL that its replica lacks starts again in place.
+    if (!options.two)
+      assert(killed.name === victim || next.name !== killed.name, 'no replica has taken over');
   } finally {
     await load.stop();
   }
@@ -143,6 +150,14 @@ async function killUnderLoad(host: ChaosHost, uris: string[], victim: string): P
     say('  FAILED: a client has got more than one error, or an unexpected one');
     process.exitCode = 1;
   }
+}
+
+/** Stops the server's WAL senders, so that it has commits that no other member has. Returns them. */
+async function holdWal(postmaster: number): Promise<number[]> {
+  const senders = serverChildren(postmaster).filter(({ title }) => title.includes('walsender'));
+  for (const { pid } of senders) process.kill(pid, 'SIGSTOP');
+  await sleep(300);
+  return senders.map(({ pid }) => pid);
 }
 
 /** Waits until all transactions prepared before a kill are resolved. Returns the milliseconds. */
@@ -163,6 +178,7 @@ async function untilNothingPrepared(client: Client): Promise<number> {
 async function main(names: string[]): Promise<void> {
   assert.equal(await whyNoLab(), null);
   await ensureBuilt();
+  if (process.env['RELEASE']) await buildRelease(process.env['RELEASE']);
   const { folder } = await makeHomes();
   try {
     const lab = await Lab.create({ machines: [], clients: names });
