@@ -133,22 +133,14 @@ test('a repository that is behind is passed over, and a delta restore from it lo
   signal(archiver, 'SIGCONT');
   await restorable(a, b);
 
-  // A stopped archiver has no error for 15 seconds, so the restore finds out only after it has
-  // stopped the primary. The target is named, because the command would wait for `latest`.
   signal(archiver, 'SIGSTOP');
   await ask('insert into t values (3)');
-  const delta = await cluster.cli(
-    'restore',
-    '--in-place',
-    '--delta',
-    '--yes',
-    '--repo',
-    a,
-    '--at',
-    time,
-  );
+  const delta = await cluster.cli('restore', '--in-place', '--delta', '--yes', '--repo', a);
   signal(archiver, 'SIGCONT');
-  expect(delta.stderr).toContain('lacks WAL up to');
+  expect(delta).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining("may have commits that can't be restored"),
+  });
   await cluster.waitHealthy();
   expect(await ask('select count(*) from t')).toBe('3');
 }, 400_000);
