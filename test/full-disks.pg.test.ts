@@ -227,7 +227,7 @@ describe.skipIf(obstacle !== null)(`full disks${obstacle ? ` (skipped: ${obstacl
   test(
     'a switchover on the full machine loses no asynchronous commit',
     async () => {
-      await change('commit: quorum', 'commit: async\n    failover: manual');
+      await change('storage: local', '$&\n    commit: async\n    failover: manual');
       const before = await primary();
       // With a new segment, the server does not panic before the switchover.
       await ask(before, SWITCH_WAL);
