@@ -44,3 +44,6 @@ export const isolation = (major: number, hasClients = false): Record<string, str
     log_min_duration_statement: '-1',
   }),
 });
+
+/** The table in the database postgres with what a copy has been cut off from (backup/copy/reconnect.ts). */
+export const FORMER_LINKS = 'pg_catalog.pgorbit_former_links';

@@ -418,7 +418,7 @@ export type ClusterRef = TypeOf<typeof clusterRef>;
 const links = object({
   subscriptions: texts,
   servers: texts,
-  /** The databases that can't be opened. What they have is unknown, and stays as it is. */
+  /** The databases that can't be opened. Their foreign servers are unknown, and stay as they are. */
   unreached: optional(texts),
 });
 export type Links = TypeOf<typeof links>;

@@ -2,6 +2,8 @@
  * Removes from a copy's catalogs what would let a statement reach other servers. The catalogs are
  * changed directly, because ALTER SUBSCRIPTION and ALTER SERVER run validators and triggers.
  */
+import { DatabaseError } from 'pg';
+import { FORMER_LINKS } from '../../engine/isolation.ts';
 import { inSession, type Sql } from '../../engine/sql.ts';
 import type { Copy } from './copy.ts';
 import { withoutTriggers } from '../../engine/event-triggers.ts';
@@ -16,40 +18,44 @@ export const PATIENT = { timeoutMs: 600_000 };
 export const NOWHERE = 'host=/cut-off-by-pgorbit';
 /** Matches the options by which libpq finds a server. */
 export const ADDRESS = '^(host|hostaddr|service)=';
-/** Of a row of pg_foreign_data_wrapper. */
+/** Of a row of pg_foreign_data_wrapper. A function's owner chooses its name, but not a symbol in C. */
 export const IS_LIBPQ = `fdwvalidator in (select oid from pg_proc
-  where proname in ('postgres_fdw_validator', 'dblink_fdw_validator', 'postgresql_fdw_validator'))`;
+  where prolang in (select oid from pg_language where lanname in ('c', 'internal'))
+    and prosrc in ('postgres_fdw_validator', 'dblink_fdw_validator', 'postgresql_fdw_validator'))`;
 export const THIS_DATABASE = '(select oid from pg_database where datname = current_database())';
-/** The table of reconnect.ts. */
-export const FORMER_LINKS = 'pg_catalog.pgorbit_former_links';
+/** SQLSTATE dependent_objects_still_exist. */
+const HAS_DEPENDENTS = '2BP01';
+
+export interface Database {
+  /** Unlike the name, its owner can't change it. */
+  oid: number;
+  /** Whether it allows connections. */
+  open: boolean;
+}
 
 /** Runs `work` in each database but template0, including those that refuse connections. */
 export async function inEachDatabase(
   copy: { connect(database: string): Sql },
-  work: (sql: Sql, database: string) => Promise<void>,
+  work: (sql: Sql, name: string, database: Database) => Promise<void>,
 ): Promise<void> {
   const own = copy.connect('postgres');
-  const allow = (database: string, allowed: boolean): Promise<unknown> =>
-    own.query(
-      'update pg_database set datallowconn = $2 where datname = $1',
-      [database, allowed],
-      PATIENT,
-    );
+  const allow = (oid: number, allowed: boolean): Promise<unknown> =>
+    own.query('update pg_database set datallowconn = $2 where oid = $1', [oid, allowed], PATIENT);
   try {
     // The limit -2 marks a database whose DROP was interrupted.
-    const databases = await own.query<{ name: string; open: boolean }>(
-      "select datname as name, datallowconn as open from pg_database where datname <> 'template0' and datconnlimit <> -2 order by 1",
+    const databases = await own.query<Database & { name: string }>(
+      "select oid, datname as name, datallowconn as open from pg_database where datname <> 'template0' and datconnlimit <> -2 order by 1",
       [],
       PATIENT,
     );
-    for (const { name, open } of databases) {
-      if (!open) await allow(name, true);
+    for (const { name, oid, open } of databases) {
+      if (!open) await allow(oid, true);
       const sql = name === 'postgres' ? own : copy.connect(name);
       try {
-        await work(sql, name);
+        await work(sql, name, { oid, open });
       } finally {
         if (sql !== own) await sql.close();
-        if (!open) await allow(name, false);
+        if (!open) await allow(oid, false);
       }
     }
   } finally {
@@ -57,19 +63,30 @@ export async function inEachDatabase(
   }
 }
 
-/** Cuts the subscriptions and foreign servers of one database off, and adds their names to `cut`. */
-export async function cutLinks(sql: Sql, database: string, cut: Links): Promise<void> {
-  const names = async (statement: string): Promise<string[]> =>
-    (await sql.query<{ name: string }>(statement, [], PATIENT)).map(
-      ({ name }) => `${database}.${name}`,
-    );
-  // With the name of its slot, DROP SUBSCRIPTION would drop the slot that the source uses.
-  const subscriptions = await names(
+async function cutWith(sql: Sql, database: string, statement: string): Promise<string[]> {
+  const rows = await sql.query<{ name: string }>(statement, [], PATIENT);
+  return rows.map(({ name }) => `${database}.${name}`);
+}
+
+/**
+ * With the name of its slot, DROP SUBSCRIPTION would drop the slot that the source uses. The catalog
+ * is shared, so `sql` may be in another database.
+ */
+export const cutSubscriptions = (sql: Sql, database: string, oid: number): Promise<string[]> =>
+  cutWith(
+    sql,
+    database,
     `update pg_subscription set subenabled = false, subslotname = null, subconninfo = '${NOWHERE}'
-     where subdbid = ${THIS_DATABASE} returning subname as name`,
+     where subdbid = ${oid} returning subname as name`,
   );
+
+/** Cuts the subscriptions and foreign servers of one database off, and adds their names to `cut`. */
+export async function cutLinks(sql: Sql, database: string, oid: number, cut: Links): Promise<void> {
+  const subscriptions = await cutSubscriptions(sql, database, oid);
   // The options of other wrappers than those of libpq are unknown, so all are removed.
-  const servers = await names(
+  const servers = await cutWith(
+    sql,
+    database,
     `with logins as (update pg_user_mapping set umoptions = null)
      update pg_foreign_server set srvoptions = case when ${IS_LIBPQ}
        then array(select one from unnest(srvoptions) one where one !~ '${ADDRESS}') || '${NOWHERE}'::text end
@@ -85,8 +102,14 @@ export const hasFormerLinks = async (sql: Sql): Promise<boolean> =>
   0;
 
 export async function dropFormerLinks(sql: Sql): Promise<void> {
-  if (await hasFormerLinks(sql))
+  if (!(await hasFormerLinks(sql))) return;
+  try {
     await sql.query(withoutTriggers(`drop table ${FORMER_LINKS}`), [], PATIENT);
+  } catch (error) {
+    // A view of the table, or a column of its type, needs no privilege on it.
+    if (!(error instanceof DatabaseError && error.code === HAS_DEPENDENTS)) throw error;
+    await sql.query(`truncate ${FORMER_LINKS}`, [], PATIENT);
+  }
 }
 
 const sentence = (text: string, names: string[]): string[] =>
@@ -95,14 +118,17 @@ const sentence = (text: string, names: string[]): string[] =>
 export const describeLinks = ({ subscriptions, servers, unreached = [] }: Links): string[] => [
   ...sentence('subscriptions are disabled, and have no publisher', subscriptions),
   ...sentence('foreign servers have no address and no passwords', servers),
-  ...sentence("databases can't be opened, and would not be cut off after a repair", unreached),
+  ...sentence(
+    "databases that can't be opened keep their foreign servers, and so allow no connections",
+    unreached,
+  ),
 ];
 
 /** Cuts a copy off for good. @returns sentences for the user about what was changed */
 export async function cutOff(copy: Copy): Promise<string[]> {
   const cut: Links = { subscriptions: [], servers: [] };
   const prepared: string[] = [];
-  await inEachDatabase(copy, async (sql, database) => {
+  await inEachDatabase(copy, async (sql, database, { oid }) => {
     // No coordinator will ever finish them, and they would hold their locks for good.
     for (const { gid } of await sql.query<{ gid: string }>(
       'select gid from pg_prepared_xacts where database = current_database()',
@@ -112,7 +138,7 @@ export async function cutOff(copy: Copy): Promise<string[]> {
       await sql.query(`rollback prepared ${quoteLiteral(gid)}`, [], PATIENT);
       prepared.push(gid);
     }
-    await cutLinks(sql, database, cut);
+    await cutLinks(sql, database, oid, cut);
   });
   await inSession(copy.connect(), async (sql) => {
     // Its source may be a copy, too.

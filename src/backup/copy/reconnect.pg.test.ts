@@ -65,14 +65,71 @@ describe.each(installedVersions())('PostgreSQL %i', (version) => {
     await reconnect(connect);
   });
 
-  it("names a database that can't be opened, and goes on with the others", async () => {
+  it("closes a database that can't be opened, so that its repair connects nothing", async () => {
     await server.value('create database broken');
-    await server.value("update pg_database set datcollate = 'xx_XX' where datname = 'broken'");
-    const done = { unreached: ['broken'], servers: expect.arrayContaining(['shop.far']) };
-    expect(await disconnect(connect)).toMatchObject(done);
-    expect(await reconnect(connect)).toMatchObject(done);
+    await ask(
+      `create subscription b connection 'host=/far' publication p with (connect = false);
+       alter subscription b enable`,
+      'broken',
+    );
+    const before = await links();
+    const collate = (name: string) =>
+      server.value(`update pg_database set datcollate = ${name} where datname = 'broken'`);
+    await collate("'xx_XX'");
+    for (const _ of [1, 2])
+      expect(await disconnect(connect)).toMatchObject({
+        unreached: ['broken'],
+        subscriptions: expect.arrayContaining(['broken.b']),
+        servers: expect.arrayContaining(['shop.far']),
+      });
+    await collate("(select datcollate from pg_database where datname = 'postgres')");
+    await expect(ask('select', 'broken')).rejects.toThrow('not currently accepting connections');
+    expect(JSON.stringify(await links())).not.toMatch(/\/far|true/);
+    expect(await reconnect(connect)).not.toHaveProperty('unreached');
+    expect(await links()).toEqual(before);
+    await ask(
+      'alter subscription b disable; alter subscription b set (slot_name = none)',
+      'broken',
+    );
+    await ask('drop subscription b', 'broken');
+
+    await collate("'xx_XX'");
+    await disconnect(connect);
+    expect(await reconnect(connect)).toMatchObject({ unreached: ['broken'] });
     await server.value('drop database broken');
     expect(await reconnect(connect)).toEqual({ subscriptions: [], servers: [], disabled: [] });
+  });
+
+  it("runs no code of a database's owner, and is misled by none of the owner's names", async () => {
+    await server.value('create role boss');
+    for (const database of ['postgres', 'shop'])
+      await ask(
+        `alter database ${database} owner to boss;
+         set role boss;
+         create function public.trap() returns event_trigger language plpgsql as $$ begin raise 'trap'; end $$;
+         create function public.trap(name, name) returns bool language plpgsql as $$ begin raise 'trap'; end $$;
+         create operator public.= (leftarg = name, rightarg = name, function = public.trap);
+         create view public.pg_subscription as select;
+         create table public.pgorbit_former_links ();
+         create function public.postgres_fdw_validator(text[], oid) returns void language plpgsql as 'begin end';
+         alter database ${database} set search_path = public, pg_catalog;
+         reset role;
+         create foreign data wrapper alike validator public.postgres_fdw_validator;
+         create server alike foreign data wrapper alike options (url 'secret');
+         create event trigger trap on ddl_command_start when tag in ('create table', 'drop table', 'alter subscription')
+           execute function public.trap();
+         alter event trigger trap enable always`,
+        database,
+      );
+    const before = await links();
+    await disconnect(connect);
+    expect(JSON.stringify(await links())).not.toMatch(/\/far|secret|true/);
+    await ask('set role boss; create view public.v as table pgorbit_former_links', 'postgres');
+    await reconnect(connect);
+    expect(await links()).toEqual(before);
+    expect(await ask('table pgorbit_former_links', 'postgres')).toEqual([]);
+    for (const database of ['postgres', 'shop'])
+      await ask('drop foreign data wrapper alike cascade; drop event trigger trap', database);
   });
 
   it('leaves alone what has been pointed at a test system', async () => {

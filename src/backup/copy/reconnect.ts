@@ -1,18 +1,20 @@
 /**
  * Cuts a cluster off from other systems in a way that can be undone. What is removed is stored in a
  * table of the database postgres, so that it follows the data through failovers and backups. In
- * pg_catalog, the table is in no dump or publication, and no owner can make one of its name.
+ * pg_catalog, the table is in no dump, and no owner can make one of its name.
  */
 import { DatabaseError } from 'pg';
 import { withoutTriggers } from '../../engine/event-triggers.ts';
+import { FORMER_LINKS } from '../../engine/isolation.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import { inSession, type Sql } from '../../engine/sql.ts';
 import type { Links } from '../../model/report.ts';
 import {
   ADDRESS,
   cutLinks,
+  cutSubscriptions,
+  type Database,
   dropFormerLinks,
-  FORMER_LINKS,
   hasFormerLinks,
   inEachDatabase,
   IS_LIBPQ,
@@ -30,22 +32,29 @@ const CREATE = `set local allow_system_table_mods = on;
   revoke all on ${FORMER_LINKS} from public;
   alter table ${FORMER_LINKS} enable row level security`;
 
+/** The `object` of the row that says that disconnect() has closed its database. */
+const CLOSED = 0;
+
 /** Options may be in any encoding. What is cut off already keeps its earlier row. */
-const READ = `
-  select ${THIS_DATABASE}::text as database, object::text, is_server,
+const read = (database: number, ...links: string[]): string => `
+  select ${database}::text as database, object::text, is_server,
     encode(convert_to(former::text, getdatabaseencoding()), 'hex') as former
-  from (
+  from (${links.join(' union all ')}) as link(object, is_server, former)`;
+
+const subscriptionsOf = (database: number): string => `
     select oid, false, json_build_object('conninfo', subconninfo, 'slot', subslotname, 'enabled', subenabled)
-    from pg_subscription where subdbid = ${THIS_DATABASE} and subconninfo is distinct from '${NOWHERE}'
-    union all
+    from pg_subscription where subdbid = ${database} and subconninfo is distinct from '${NOWHERE}'`;
+
+const CLOSING = `select ${CLOSED}::oid, false, '{}'::json`;
+
+const SERVERS = `
     select s.oid, true, json_build_object('logins', logins, 'options',
       array(select one from unnest(srvoptions) one where not ${IS_LIBPQ} or one ~ '${ADDRESS}'))
     from pg_foreign_server s join pg_foreign_data_wrapper w on w.oid = srvfdw,
       lateral (select json_agg(json_build_object('id', m.oid, 'options', umoptions)) as logins
         from pg_user_mapping m where umserver = s.oid and umoptions is not null) l
     where fdwname <> 'file_fdw' and case when ${IS_LIBPQ} then '${NOWHERE}' <> all (coalesce(srvoptions, '{}'))
-      else srvoptions is not null or logins is not null end
-  ) as link(object, is_server, former)`;
+      else srvoptions is not null or logins is not null end`;
 
 const STORE = `
   insert into ${FORMER_LINKS}
@@ -56,35 +65,37 @@ const STORE = `
 /** The SQLSTATEs with which a database refuses every session: damage, or a missing locale or library. */
 const CANNOT_OPEN = /^(?:0A|22|3D|58|XX)/;
 
-/** Like inEachDatabase(), but a database that can't be opened must not keep the others from use. */
-async function inEachThatOpens(
-  connect: Connect,
-  links: Links,
-  work: (sql: Sql, database: string) => Promise<void>,
-): Promise<void> {
-  await inEachDatabase({ connect }, async (sql, database) => {
-    try {
-      await sql.query('select', [], PATIENT);
-    } catch (error) {
-      if (!(error instanceof DatabaseError && CANNOT_OPEN.test(error.code ?? ''))) throw error;
-      (links.unreached ??= []).push(database);
-      return;
-    }
-    await work(sql, database);
-  });
-}
+/** A database that can't be opened must not keep the others from use. */
+const opens = (sql: Sql): Promise<boolean> =>
+  sql.query('select', [], PATIENT).then(
+    () => true,
+    (error: unknown) => {
+      if (error instanceof DatabaseError && CANNOT_OPEN.test(error.code ?? '')) return false;
+      throw error;
+    },
+  );
 
 /** It can be repeated after an interruption. */
 export function disconnect(connect: Connect): Promise<Links> {
   return inSession(connect('postgres'), async (own) => {
     const cut: Links = { subscriptions: [], servers: [] };
-    await inEachThatOpens(connect, cut, async (sql, database) => {
-      const former = await sql.query(READ, [], PATIENT);
-      if (former.length > 0) {
-        if (!(await hasFormerLinks(own))) await own.query(withoutTriggers(CREATE), [], PATIENT);
-        await own.query(STORE, [JSON.stringify(former)], PATIENT);
-      }
-      await cutLinks(sql, database, cut);
+    const store = async (sql: Sql, query: string): Promise<void> => {
+      const former = await sql.query(query, [], PATIENT);
+      if (former.length === 0) return;
+      if (!(await hasFormerLinks(own))) await own.query(withoutTriggers(CREATE), [], PATIENT);
+      await own.query(STORE, [JSON.stringify(former)], PATIENT);
+    };
+    // Its foreign servers are out of reach, and would work after a repair.
+    const close = async (name: string, { oid, open }: Database): Promise<void> => {
+      await store(own, read(oid, subscriptionsOf(oid), ...(open ? [CLOSING] : [])));
+      await own.query('update pg_database set datallowconn = false where oid = $1', [oid], PATIENT);
+      cut.subscriptions.push(...(await cutSubscriptions(own, name, oid)));
+      (cut.unreached ??= []).push(name);
+    };
+    await inEachDatabase({ connect }, async (sql, name, database) => {
+      if (!(await opens(sql))) return close(name, database);
+      await store(sql, read(database.oid, subscriptionsOf(database.oid), SERVERS));
+      await cutLinks(sql, name, database.oid, cut);
     });
     return cut;
   });
@@ -120,6 +131,10 @@ const STORED = `
   select json_agg(json_build_object('database', database, 'object', object, 'is_server', is_server,
     'former', encode(former, 'hex')))::text as links from ${FORMER_LINKS}`;
 
+const REOPEN = `
+  with closed as (delete from ${FORMER_LINKS} where object = ${CLOSED} returning database)
+  update pg_database set datallowconn = true where oid in (table closed)`;
+
 export interface Reconnected extends Links {
   /** Those of the subscriptions that were not enabled when they were cut off, and still are not. */
   disabled: string[];
@@ -131,7 +146,9 @@ export function reconnect(connect: Connect): Promise<Reconnected> {
     const done: Reconnected = { subscriptions: [], servers: [], disabled: [] };
     if (!(await hasFormerLinks(own))) return done;
     const [stored] = await own.query<{ links: string | null }>(STORED, [], PATIENT);
-    await inEachThatOpens(connect, done, async (sql, database) => {
+    await own.query(REOPEN, [], PATIENT);
+    await inEachDatabase({ connect }, async (sql, database) => {
+      if (!(await opens(sql))) return void (done.unreached ??= []).push(database);
       type Row = { name: string; isServer: boolean; enabled: boolean };
       await sql.query('begin');
       const rows = await sql.query<Row>(PUT_BACK, [stored!.links ?? '[]'], PATIENT);

@@ -2,7 +2,6 @@
 import { ARCHIVE_SLOT } from '../../model/backups.ts';
 import { inSession, type Sql, type SqlSession } from '../../engine/sql.ts';
 import { setUpAccounts } from '../../engine/accounts.ts';
-import { withoutTriggers } from '../../engine/event-triggers.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import { dropUndoRoles } from '../../engine/undo/rights/clean-up.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
@@ -22,14 +21,11 @@ export async function settleCopy(
     // This is no reason for a restore to fail: the primary's agent tries again.
     await dropUndoRoles(sql, connect).catch(() => undefined);
     await forgetCitusAddresses(sql, connect);
+    // ALTER SUBSCRIPTION would need a session in its database, which may refuse that.
     const rows = await sql.query<{ database: string; name: string }>(
-      'select d.datname as database, s.subname as name from pg_subscription s join pg_database d on d.oid = s.subdbid where s.subenabled order by 1, 2',
+      `with disabled as (update pg_subscription set subenabled = false where subenabled returning subdbid, subname)
+       select datname as database, subname as name from disabled join pg_database on oid = subdbid order by 1, 2`,
     );
-    for (const { database, name } of rows) {
-      await inSession(connect(database), async (session) => {
-        await session.query(withoutTriggers(`alter subscription ${quoteIdent(name)} disable`));
-      });
-    }
     return rows.map(({ database, name }) => `${database}.${name}`);
   });
 }
