@@ -3,6 +3,7 @@ import { basename } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { commandOf, parentOf, sendSignal } from '../../system/proc.ts';
 import { run } from '../../system/programs.ts';
+import { FORMER_LINKS } from '../isolation.ts';
 import { lacksColumnVersions, needingBuilds } from '../testing/full-builds.ts';
 import { endUpgradeProcesses, upgradeProcesses } from './processes.ts';
 import { contentsOf, fill, write } from './testing/contents.ts';
@@ -26,6 +27,19 @@ describe.skipIf(from15.skip)(`${from15.name}`, () => {
     const { rehearsal } = await primary.upgrade(18, { job: { rehearse: true, quorum: true } });
     expect(rehearsal?.steps.map(({ name }) => name)).toContain('pg_upgrade');
     await expect.poll(() => slotsOf(primary)).toEqual([]);
+  });
+
+  it('counts the former links of a copy that is cut off as a loss', async () => {
+    const primary = await open(15);
+    await primary.sql(
+      `set allow_system_table_mods = on; create table ${FORMER_LINKS} as select 1 as object`,
+    );
+    const { notes } = await primary.upgrade(18, { job: { rehearse: true, clones: true } });
+    expect(notes).toContainEqual({
+      code: 'former-links',
+      message: expect.stringContaining('resume --reconnect'),
+      loses: true,
+    });
   });
 
   it("names the object that the schema's restore refuses, in a rehearsal on a clone", async () => {

@@ -158,6 +158,15 @@ export function notesOf(
       true,
     ),
     ...notes(
+      'former-links',
+      survey.isCutOff
+        ? [
+            'this copy is cut off from other systems, and would lose the former addresses and passwords of its subscriptions and foreign servers. To keep them, run `pgorbit resume --reconnect` first, once its source no longer uses these systems',
+          ]
+        : [],
+      true,
+    ),
+    ...notes(
       'physical-slots',
       about(
         slots.filter((slot) => !isLogical(slot)),

@@ -3,6 +3,7 @@ import { basename, join } from 'node:path';
 import { readdir } from '../../system/paths/fs.ts';
 import { mendedIndexes } from '../builds/mended.ts';
 import { AUTO_CONF_FILE, CONFIG_FILE } from '../config.ts';
+import { FORMER_LINKS } from '../isolation.ts';
 import { isProtected } from '../settings.ts';
 import type { Builds, UpgradeJob } from './job.ts';
 import { migrationQuery } from './migration.ts';
@@ -52,6 +53,8 @@ export interface Survey {
   preparedTransactions: string[];
   slots: Slot[];
   subscriptions: { name: string; enabled: boolean }[];
+  /** Whether this is a copy that `resume --reconnect` would connect to other systems. */
+  isCutOff: boolean;
   tablespaces: { oid: string; name: string; location: string }[];
   /** The settings of postgresql.conf and of the files that it includes, except pgorbit's. */
   baseSettings: Record<string, string>;
@@ -82,6 +85,7 @@ const SYSTEM = `select
   ${list('select oid::text, spcname as name, pg_tablespace_location(oid) as location from pg_tablespace where oid >= 16384 order by 2')} as tablespaces,
   ${list('select sourcefile as file, lower(name) as name, setting as value from pg_file_settings where name is not null and setting is not null order by seqno')} as lines,
   array(select distinct split_part(one, '=', 1) from pg_db_role_setting, unnest(setconfig) one order by 1) as "sessionSettings",
+  to_regclass('${FORMER_LINKS}') is not null as "isCutOff",
   current_setting('hba_file') as "hbaFile",
   ${list('select oid::text, datname as name from pg_database where datallowconn and datconnlimit <> -2 order by 2')} as names`;
 
@@ -188,6 +192,9 @@ export async function surveyPrimary(job: UpgradeJob): Promise<Survey> {
   const row = async <T extends object>(database: string, text: string): Promise<T> =>
     (await onPrimary(job, database, (sql) => sql.query<T>(text, [], PATIENT)))[0]!;
   const { lines, names, ...system } = await row<SystemRow>('postgres', SYSTEM);
+  // The table stays, empty, if a user's object depends on it.
+  const hasLinks = `select exists (table ${FORMER_LINKS}) as found`;
+  system.isCutOff &&= (await row<{ found: boolean }>('postgres', hasLinks)).found;
   const databases: Database[] = [];
   const isGarbled = ({ name }: { name: string }): boolean => name.includes('\uFFFD');
   for (const { name } of names.filter((one) => !isGarbled(one)))

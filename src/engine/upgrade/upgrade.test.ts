@@ -18,6 +18,7 @@ const survey = (changes: Partial<Survey> = {}): Survey => ({
   preparedTransactions: [],
   slots: [],
   subscriptions: [],
+  isCutOff: false,
   tablespaces: [],
   baseSettings: {},
   autoSettings: {},
