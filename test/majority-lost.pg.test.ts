@@ -7,7 +7,9 @@ import { runningAgent } from '../src/common/process/pid-file.ts';
 import { agentDir } from '../src/system/home.ts';
 import { TestCluster } from './support/cluster.ts';
 import { askCluster } from './support/ask-cluster.ts';
-import { createOld, detach, lose, returned } from './support/majority-lost.ts';
+import { askMember } from './support/ask.ts';
+import { quorumManifest } from './support/manifest.ts';
+import { createOld, detach, lose, returned, WAIT } from './support/majority-lost.ts';
 
 describe('a quorum group whose majority is lost', () => {
   let cluster: TestCluster;
@@ -84,4 +86,29 @@ test('the remaining primary continues alone on a new timeline', async () => {
     await askCluster(cluster, 'saved', 'select timeline_id from pg_control_checkpoint()'),
   ).toBe('2');
   await returned(cluster, 'n1', 'n2', '2');
+});
+
+test('a take-over is refused while the archive has later transactions than the member', async () => {
+  const cluster = await TestCluster.open();
+  onTestFinished(() => cluster.destroy());
+  const { firstPort, folder } = cluster;
+  await cluster.up(
+    quorumManifest({ cluster: 'old', version: 18, firstPort, archive: `${folder}/backups` }),
+  );
+  await askMember(cluster, 'create table t (a int)');
+  await cluster.must('backup');
+  await expect.poll(() => askMember(cluster, 'select count(*) from t', 'n2'), WAIT).toBe('0');
+  await cluster.must('stop', 'n2');
+  await askMember(cluster, 'insert into t values (1)');
+  await cluster.must('backup');
+  await lose(cluster, 'h1', 'h3');
+  const takeOver = ['promote', 'n2', '--as', 'heir', '--force', '--take-over', '--yes'];
+  expect(await cluster.cli(...takeOver)).toMatchObject({
+    code: 3,
+    stderr: expect.stringMatching(/later transactions than n2.*--accept-loss/s),
+  });
+  expect(await cluster.must(...takeOver, '--accept-loss')).toMatchObject({
+    recoveryPoint: { timeline: 1 },
+  });
+  expect(await askCluster(cluster, 'heir', 'select count(*) from t')).toBe('0');
 });

@@ -211,14 +211,14 @@ test('`promote --take-over` locks the lost cluster out of those that it reaches,
   await restorable(a, b, c);
   await lose(cluster, 'h1', 'h3');
   await takeAway(a);
+  const takeOver = ['promote', 'n2', '--as', 'saved', '--force', '--take-over', '--yes'];
+  expect(await cluster.cli(...takeOver)).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining(`${a} may have later transactions than n2`),
+  });
   const { status, ...result } = await cluster.must<{ status: StatusDocument }>(
-    'promote',
-    'n2',
-    '--as',
-    'saved',
-    '--force',
-    '--take-over',
-    '--yes',
+    ...takeOver,
+    '--accept-loss',
   );
   expect(result).toMatchObject({ notLockedOut: [a] });
   for (const place of [b, c])

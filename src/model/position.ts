@@ -16,3 +16,6 @@ export const timelineFork = object({
   begin: text,
 });
 export type TimelineFork = TypeOf<typeof timelineFork>;
+
+/** The end of the last transaction in an archive of this database system. */
+export type ArchivedEnd = WalPosition & { systemIdentifier: string };

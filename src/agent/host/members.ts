@@ -30,7 +30,7 @@ import type { ClusterSpec, GroupSpec, Role } from '../../model/spec.ts';
 import type { MemberTls, Orders } from '../../members/orders.ts';
 import { clearDrill, drill } from '../../members/postgres/drill.ts';
 import { detachmentFrom } from '../../members/postgres/detachment.ts';
-import { detach } from '../../members/postgres/steps/detach.ts';
+import { detach, type DetachWish } from '../../members/postgres/steps/detach.ts';
 import { cephOrders, ordersInRecord, stopsItsPrimary } from './record-orders.ts';
 import type { Place } from '../../common/place.ts';
 import { placeIn } from '../../common/storage.ts';
@@ -520,11 +520,11 @@ export class HostMembers {
     group: string,
     name: string,
     owner: ClusterRef,
-    cutsOff = false,
+    wish: DetachWish = {},
   ): Promise<DetachedStandby> {
     const key = `${group}/${name}`;
     const earlier = this.#detachments.get(key) ?? Promise.resolve();
-    const detachment = earlier.then(() => this.#detach(group, name, owner, cutsOff));
+    const detachment = earlier.then(() => this.#detach(group, name, owner, wish));
     this.#detachments.set(
       key,
       detachment.catch(() => undefined),
@@ -536,7 +536,7 @@ export class HostMembers {
     group: string,
     name: string,
     owner: ClusterRef,
-    cutsOff: boolean,
+    wish: DetachWish,
   ): Promise<DetachedStandby> {
     this.#detaching.signal.throwIfAborted();
     const key = `${group}/${name}`;
@@ -565,7 +565,7 @@ export class HostMembers {
           postgres,
           {
             owner,
-            cutsOff,
+            ...wish,
             primary: record?.primary === name,
             replication: secretsAfter(secrets, member.role, owner).replication,
           },

@@ -34,7 +34,7 @@ export const define: Define = (command) => {
     )
     .option(
       '--accept-loss',
-      "with --force, on a shared volume: give up what can't be read of the old primary's WAL",
+      "with --force, on a shared volume: give up what can't be read of the old primary's WAL; with --take-over: give up the archive's later transactions",
     )
     .option(
       '--take-over',
@@ -79,6 +79,7 @@ async function takeOver(context: Context, wanted: string, options: Options): Pro
     });
   const rescued = await rescueMember(context, wanted, {
     name,
+    acceptsLoss: options.acceptLoss === true,
     confirm: confirmer(context, options),
   });
   const { origin, takenOver, notLockedOut, status } = rescued;

@@ -12,6 +12,7 @@ import { dirname, join } from 'node:path';
 import { chmod, mkdir, rename } from '../../system/paths/fs.ts';
 import { makeHostFolders } from '../../common/process/folders.ts';
 import type { DetachedStandby, StatusDocument } from '../../model/api.ts';
+import type { ArchivedEnd } from '../../model/position.ts';
 import type { RecoveryPoint } from '../../model/report.ts';
 import { exists, syncFolder } from '../../system/durable.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -19,6 +20,7 @@ import { memberDir } from '../../system/home.ts';
 import { readCluster } from '../../common/client/admin.ts';
 import { applyManifest, editManifest } from '../change/change.ts';
 import type { Control } from '../../common/control.ts';
+import { requireRelease } from '../../contract/release.ts';
 import { type Detachable, findDetachable } from './detachable.ts';
 import { type Manifest, parseManifest } from '../change/manifest.ts';
 import { archiveSettings, detachedManifest } from '../plan/first-manifest.ts';
@@ -73,6 +75,8 @@ export async function detachMember(
         },
       );
     await checkDetachment(control, found, name, force);
+    const agent = await found.agent.call('GET /v1/ping', {}, { signal: control.signal });
+    requireRelease([agent], 'safe-defaults', `cutting ${name} off from other systems`);
     const leftBehind = inheritance(spec, group);
     if (status === null && found.owner === null)
       progress.warn(
@@ -108,6 +112,7 @@ export async function detachData(
   { spec, group, member, agent, owner }: Detachable,
   name: string,
   inherited?: Inherited,
+  archived: ArchivedEnd[] = [],
 ): Promise<DetachedStandby & { manifest: string }> {
   const { home, progress, signal, timeoutMs = PROMOTE_MS } = control;
   progress.background = `Run the same command again: it continues where it stopped. \`pgorbit status --cluster ${name}\` shows how far the new cluster is.`;
@@ -119,6 +124,7 @@ export async function detachData(
       member: member.name,
       owner: { cluster: name, clusterId: owner?.clusterId ?? randomUUID() },
       cutsOff: inherited === undefined,
+      ...(archived.length > 0 && { archived }),
     },
     { signal, timeoutMs },
   );

@@ -6,6 +6,7 @@
  * has to end for good before the new one can have its ports. Every step can be repeated.
  */
 import { dirname } from 'node:path';
+import { lastTransactionIn } from '../../backup/left-behind.ts';
 import { lockOut, readOwner } from '../../backup/owner.ts';
 import { SystemFolder } from '../../backup/repository.ts';
 import { clusterFile, readApplied, readCluster } from '../../common/client/admin.ts';
@@ -20,14 +21,17 @@ import { Seal } from '../../common/identity/seal.ts';
 import { agentConfigFile } from '../../common/process/config.ts';
 import { keepNotice } from '../../common/process/dismissal.ts';
 import type { Rescue } from '../../contract/home.ts';
+import { requireRelease } from '../../contract/release.ts';
 import { refuseDoubtfulZone } from '../../decide/cluster/compare.ts';
 import { copiesOf } from '../../decide/cluster/no-majority.ts';
 import { readEach } from '../../jobs/several.ts';
 import { requireName } from '../../manifest/names.ts';
+import type { ArchivedEnd } from '../../model/position.ts';
 import { NEWEST_BY_DEFAULT } from '../../model/versions.ts';
 import { removeDurable, syncFolder } from '../../system/durable.ts';
 import { ifMissing, PgorbitError, toReport } from '../../system/errors.ts';
 import { adminDir, agentDir } from '../../system/home.ts';
+import { formatLsn } from '../../system/lsn.ts';
 import { rename } from '../../system/paths/fs.ts';
 import { applyManifest } from '../change/change.ts';
 import { haltHosts } from '../container/halt.ts';
@@ -42,6 +46,8 @@ import { namedRepositories } from '../../contract/repositories.ts';
 export interface RescueOptions {
   /** The name of the new cluster. */
   name: string;
+  /** Go on even if the archive has, or may have, later transactions than the member. */
+  acceptsLoss: boolean;
   /** Tells the user what will happen, before anything changes. Throws to prevent it. */
   confirm: (consequences: string[]) => Promise<void>;
 }
@@ -96,7 +102,7 @@ export async function rescueMember(
 async function begin(
   control: Control,
   found: Detachable,
-  { name, confirm }: RescueOptions,
+  { name, acceptsLoss, confirm }: RescueOptions,
 ): Promise<Rescue> {
   const { home, progress } = control;
   const { spec, group, member, document } = found;
@@ -120,6 +126,7 @@ async function begin(
   const turnedOn = await refuseAnsweringHosts(control, found);
   const { systems, failed } = await systemsOf(control, found);
   await refuseArchivingHosts(control, found, systems);
+  const archived = acceptsLoss ? [] : await archivedEnds(control, found, systems, failed);
   progress.done();
   const authority = await authorityOf(home, found);
   const others = Object.keys(spec.hosts)
@@ -146,7 +153,13 @@ async function begin(
   // The question may have been open for long.
   await refuseAnsweringHosts(control, found);
 
-  const { detached, secrets, manifest } = await detachData(control, found, name, inherited);
+  const { detached, secrets, manifest } = await detachData(
+    control,
+    found,
+    name,
+    inherited,
+    archived,
+  );
   const at = new Date().toISOString();
   const signed = signLockOut({ lost: document.id, successor: name, at }, secrets);
   for (const system of systems) {
@@ -250,6 +263,42 @@ async function systemsOf(
       cause: causes[0],
     },
   );
+}
+
+/**
+ * What the member must have. Only its agent can compare that, because its server may be down.
+ * @param failed the errors of the repositories that can't be read
+ * @throws `unsafe` if a repository leaves it open
+ */
+async function archivedEnds(
+  { signal }: Control,
+  { member, agent }: Detachable,
+  systems: readonly SystemFolder[],
+  failed: ReadonlyMap<string, unknown>,
+): Promise<ArchivedEnd[]> {
+  const ends: ArchivedEnd[] = [];
+  const doubts = new Map(failed);
+  for (const system of systems)
+    try {
+      const last = await lastTransactionIn(system);
+      if (last !== null) ends.push({ ...last, lsn: formatLsn(last.lsn) });
+    } catch (error) {
+      if (signal.aborted) throw error;
+      doubts.set(system.path(), error);
+    }
+  if (doubts.size > 0)
+    throw new PgorbitError(
+      'unsafe',
+      `${[...doubts].map(([where, error]) => `${where} may have later transactions than ${member.name} (${toReport(error).message})`).join('; ')}; nothing was changed`,
+      { hint: 'if a repository is away, bring it back; to go on without those, add --accept-loss' },
+    );
+  if (ends.length > 0)
+    requireRelease(
+      [await agent.call('GET /v1/ping', {}, { signal })],
+      'consent-to-losses',
+      'a take-over without --accept-loss',
+    );
+  return ends;
 }
 
 /** Null unless this is a control host. */

@@ -31,8 +31,8 @@ export const HOST_HANDLERS = {
 
   'POST /v1/port': async (agent, wish) => ({ port: await findOwnPort(agent, wish) }),
 
-  'POST /v1/detach': async (agent, { group, member, owner, cutsOff }) =>
-    agent.members.detach(group, member, owner, cutsOff),
+  'POST /v1/detach': async (agent, { group, member, owner, ...wish }) =>
+    agent.members.detach(group, member, owner, wish),
 
   'POST /v1/part': async (agent, { group, member, owner }) => {
     const answer = await agent.members.detach(group, member, owner);

@@ -61,6 +61,10 @@ export const detach = call({
   callers: OWN_HOST,
   request: standby.extend({
     cutsOff: z.boolean().exactOptional().describe('cut the data off from other systems'),
+    archived: z
+      .array(z.object({ systemIdentifier: z.string(), timeline: z.int(), lsn: z.string() }))
+      .exactOptional()
+      .describe('refuse unless the member has the WAL up to these positions'),
   }),
   answer: opaque<DetachedStandby>('what the other cluster begins with'),
 });

@@ -12,6 +12,7 @@ import type { Account } from '../../../model/spec.ts';
 import { setPassword } from '../../../engine/accounts.ts';
 import { detachmentFrom, writeDetachment } from '../detachment.ts';
 import type { ClusterRef, Detachment } from '../../../model/report.ts';
+import type { ArchivedEnd, WalPosition } from '../../../model/position.ts';
 import { examine } from '../examine.ts';
 import { replayedBy } from '../recovery-point.ts';
 import { cutOff, WITHOUT_WORKERS, wouldAct } from './cut-off.ts';
@@ -27,11 +28,16 @@ const START_MS = 600_000;
 /** These settings are turned off, because an archive usually belongs to a single cluster. */
 const ARCHIVE = ['archive_command', 'archive_library'];
 
-export interface DetachOptions {
+export interface DetachWish {
+  /** Whether the new cluster is a copy beside its source, and must not act on other systems. */
+  cutsOff?: boolean;
+  /** The member is promoted only if it has these transactions. */
+  archived?: readonly ArchivedEnd[];
+}
+
+export interface DetachOptions extends DetachWish {
   /** The cluster that the data will belong to. */
   owner: ClusterRef;
-  /** Whether the new cluster is a copy beside its source, and must not act on other systems. */
-  cutsOff: boolean;
   /** Whether the group's record names this member as the primary. */
   primary: boolean;
   /** The replication account of the new cluster. */
@@ -47,11 +53,12 @@ export interface DetachOptions {
  */
 export async function detach(
   member: Member,
-  { owner, cutsOff, primary, replication }: DetachOptions,
+  { owner, cutsOff = false, archived = [], primary, replication }: DetachOptions,
   signal: AbortSignal,
 ): Promise<Detachment> {
   const { place, orders } = member;
   const earlier = await detachmentFrom(place);
+  if (earlier !== null) refuseBehind(member, earlier.point, archived);
   if (earlier?.done) return earlier;
   const holding = await member.folder.holding();
   if (holding.kind !== 'data' || holding.marker.incarnation === 0) {
@@ -91,6 +98,7 @@ export async function detach(
     member.nowDoing('replaying');
     await replayTo(member, parseLsn((await positionOfStandby(member, signal)).lsn), signal);
     detached = { owner, point: (await replayedBy(member.sql())).point, done: false };
+    refuseBehind(member, detached.point, archived);
     await writeDetachment(place.homeDir, detached);
     member.nowDoing('promoting');
     if (cutsOff && (await wouldAct(member))) await promoteWithoutWorkers(member, signal);
@@ -124,6 +132,27 @@ export async function detach(
   });
   await writeDetachment(place.homeDir, { ...detached, done: true });
   return { ...detached, done: true };
+}
+
+/** What an earlier timeline has beyond its fork was given up by that promotion, not by this one. */
+function refuseBehind(
+  { place, orders }: Member,
+  own: WalPosition,
+  archived: readonly ArchivedEnd[],
+): void {
+  const later = archived.find(
+    ({ systemIdentifier, timeline, lsn }) =>
+      systemIdentifier === orders.systemIdentifier &&
+      (timeline === own.timeline ? parseLsn(lsn) > parseLsn(own.lsn) : timeline > own.timeline),
+  );
+  if (later !== undefined)
+    throw new PgorbitError(
+      'unsafe',
+      `the archive has later transactions than ${place.member}: they end at ${later.lsn} of timeline ${later.timeline}, and its WAL at ${own.lsn} of timeline ${own.timeline}`,
+      {
+        hint: 'to keep them, run `pgorbit down`, and `pgorbit restore --manifest FILE --take-over` in another PGORBIT_HOME or on another machine; to go on without them, add --accept-loss',
+      },
+    );
 }
 
 /**
