@@ -1,6 +1,7 @@
-/** A restored copy and a promoted standby do not act on the systems with which their source works. */
+/** A restored copy, a detached site and a promoted standby do not act on the systems with which their source works. */
 import { existsSync } from 'node:fs';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { writeFile } from 'node:fs/promises';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { TestPostgres } from '../src/wal/testing/postgres.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
@@ -80,6 +81,48 @@ test('a restored copy is cut off until it takes the place of its source', async 
   expect(await askCopy('rescue', 'table stock')).toBe(1);
   expect(await askCopy('rescue', SUBSCRIPTION)).toBe('f s');
   await cluster.must('destroy', '--cluster', 'rescue', '--yes');
+});
+
+test.each([
+  ['beside its source', 'test'],
+  ['whose source is down', 'b'],
+])('a detached site %s is cut off until `resume --reconnect`', async (_, asked) => {
+  const port = cluster.firstPort + (asked === 'b' ? 26 : 23);
+  const file = `${cluster.folder}/b.yaml`;
+  await writeFile(
+    file,
+    `cluster: b
+standby_of: test
+engine: { bin: /usr/lib/postgresql/15/bin }
+hosts: { h1: { address: 127.0.0.1, port: ${port} } }
+groups:
+  main:
+    storage: local
+    settings: { shared_preload_libraries: '${HAS_CRON ? 'pg_cron' : ''}' }
+    members:
+      n1: { role: primary, port: ${port + 1} }
+      n2: { role: replica, port: ${port + 2} }
+`,
+  );
+  await cluster.must('up', file, '--cluster', 'b');
+  onTestFinished(async () => {
+    await cluster.must('destroy', '--cluster', 'b', '--yes');
+    await cluster.must('up');
+  });
+  const slot = () => other.value('select confirmed_flush_lsn from pg_replication_slots');
+  if (asked === 'b') await cluster.must('down');
+  await other.value('truncate feed');
+  const before = await slot();
+  await expectCutOff('b', 'site', 'detach', '--yes', '--cluster', asked);
+  if (asked === 'b') expect(await slot()).toBe(before);
+  else expect(await cluster.must('status')).not.toHaveProperty('site');
+  expect(await cluster.must('resume', '--reconnect', '--cluster', 'b')).toMatchObject({
+    subscriptions: ['postgres.s'],
+    servers: ['postgres.other'],
+  });
+  expect(await askCopy('b', 'table stock')).toBe(1);
+  expect(await askCopy('b', SUBSCRIPTION)).toBe('t s');
+  expect(await askCopy('b', 'show shared_preload_libraries')).toBe(HAS_CRON ? 'pg_cron' : '');
 });
 
 test("a promoted standby takes nothing from its source's slot until `resume --reconnect`", async () => {

@@ -61,6 +61,8 @@ export class ClusterView {
   notify: { revision: number; document: NotifyDocument } | null = null;
   /** Null if the cluster has no other site. */
   site: { revision: number; document: SiteDocument } | null = null;
+  /** The document of a site that is detached, until it is cut off from other systems. */
+  detachedSite: ClusterView['site'] = null;
   agents: AgentsDocument | null = null;
   authority: AuthorityDocument | null = null;
   tokens: TokensDocument | null = null;
@@ -163,9 +165,10 @@ export class ClusterView {
     else if (key === NOTIFY_KEY)
       this.notify = value === null ? null : { revision, document: value as NotifyDocument };
     else if (key === SECRETS_KEY) this.secrets = value as SecretsDocument | null;
-    else if (key === SITE_KEY)
-      this.site = value === null ? null : { revision, document: value as SiteDocument };
-    else if (key === AGENTS_KEY) this.agents = value as AgentsDocument | null;
+    else if (key === SITE_KEY) {
+      const site = value === null ? null : { revision, document: value as SiteDocument };
+      [this.site, this.detachedSite] = site?.document.isDetached ? [null, site] : [site, null];
+    } else if (key === AGENTS_KEY) this.agents = value as AgentsDocument | null;
     else if (key === AUTHORITY_KEY) this.authority = value as AuthorityDocument | null;
     else if (key === TOKENS_KEY) this.tokens = value as TokensDocument | null;
     else if (key === CONSOLE_KEY) this.console = value as ConsoleDocument | null;

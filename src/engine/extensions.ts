@@ -3,6 +3,7 @@ import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
 import { librariesIn } from './builds/needs.ts';
 
 export const PRELOADED = 'shared_preload_libraries';
+export const WORKERS = 'max_worker_processes';
 
 /** Libraries whose background workers, if they have any, act on their own server only. */
 const HARMLESS: ReadonlySet<string> = new Set([
@@ -26,7 +27,7 @@ export const activeLibraries = (preloaded = '', usesCitus = false): string[] =>
 
 /** Citus needs its workers, and PostgreSQL can't tell them from others, so those are not loaded. */
 export const holdingSetting = ({ usesCitus }: GroupSpec): string =>
-  usesCitus ? PRELOADED : 'max_worker_processes';
+  usesCitus ? PRELOADED : WORKERS;
 
 /** What `workers: held` makes of a group. */
 export function holdWorkers(group: GroupSpec): Pick<GroupSpec, 'settings' | 'heldWorkers'> {
@@ -38,6 +39,16 @@ export function holdWorkers(group: GroupSpec): Pick<GroupSpec, 'settings' | 'hel
     settings: { ...settings, [name]: usesCitus ? others.join(', ') : '0' },
     heldWorkers: { libraries, replaced: settings[name] ?? null },
   };
+}
+
+/**
+ * Holds the workers of a standby that needs a higher max_worker_processes than 0, because its primary
+ * has one. They would start with its promotion.
+ */
+export function holdOnStandby(preloaded = ''): Record<string, string> {
+  const active = activeLibraries(preloaded);
+  const others = librariesIn(preloaded).filter((one) => !active.includes(one));
+  return { max_logical_replication_workers: '0', [PRELOADED]: others.join(', ') };
 }
 
 /** The settings as they would be without `workers: held`. */

@@ -6,6 +6,7 @@ import { timelineFork, walPosition, type WalPosition } from './position.ts';
 import type { Endpoint, GroupRecord } from './record.ts';
 import {
   optional,
+  flag,
   boolean,
   list,
   map,
@@ -75,6 +76,8 @@ export const siteDocument = object({
   ends: nullable(map(walPosition)),
   /** Why the last change of the primary site was abandoned, as a message for the administrator. */
   note: textOrNull,
+  /** This standby site is on its own, and has yet to be cut off from other systems. */
+  isDetached: flag,
 });
 export type SiteDocument = TypeOf<typeof siteDocument>;
 

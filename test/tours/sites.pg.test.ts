@@ -145,7 +145,8 @@ step('it is lost, `site promote` takes over, and it returns as the standby site'
 });
 
 step('after `site detach`, both sites accept writes of their own', async () => {
-  await a.must('site', 'detach', '--yes');
+  expect(await a.must('site', 'detach', '--yes')).toMatchObject({ told: false });
+  await b.must('site', 'detach', '--yes');
   await expect.poll(() => b.group(), WAIT).toMatchObject({ primary: 'n1', state: 'healthy' });
   await write(a, 'of a');
   await write(b, 'of b');

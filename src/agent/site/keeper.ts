@@ -7,6 +7,8 @@ import { AdoptionKeeper } from '../adoption/keeper.ts';
 import { isDue, refuseInvalid } from '../../common/identity/validity.ts';
 import { certificatesIn } from '../../common/identity/ca.ts';
 import { makeKey, makeRequest } from '../../common/identity/request.ts';
+import type { Links } from '../../model/report.ts';
+import { cutOffSite } from './cut-off.ts';
 import { PeerLine } from './peer-line.ts';
 import { isSilence } from '../../common/rpc/silence.ts';
 import type { SiteView } from '../../decide/group/site-view.ts';
@@ -34,6 +36,8 @@ export class SiteKeeper {
   readonly line = new PeerLine();
   /** A foreign server that the cluster adopts takes the place of the other site. */
   readonly source: AdoptionKeeper;
+  /** What this agent has cut off since the site was detached, or why that fails. */
+  cutOff: { links: Links } | { error: unknown } | null = null;
   readonly #options: KeeperOptions;
   readonly #bell = new Bell();
   readonly #decideBell = new Bell();
@@ -64,6 +68,7 @@ export class SiteKeeper {
     life.run('deciding about the site', async (signal) => {
       while (!signal.aborted) {
         if (view.site !== null && store.leadership().self) await this.#decide();
+        if (view.detachedSite !== null && store.leadership().self) await this.#cutOff();
         await this.#decideBell.wait(this.#rest(DECIDE_MS), signal);
       }
     });
@@ -82,8 +87,8 @@ export class SiteKeeper {
    */
   #rest(ms: number): number {
     const { store, view } = this.#options;
-    if (view.site === null || !store.leadership().self) return Infinity;
-    return this.#busy() ? BUSY_POLL_MS : ms;
+    if ((view.site ?? view.detachedSite) === null || !store.leadership().self) return Infinity;
+    return this.#busy() || (view.site === null && this.cutOff === null) ? BUSY_POLL_MS : ms;
   }
 
   /** To be called when the leadership has changed: discards the other site's last answer. */
@@ -197,6 +202,21 @@ export class SiteKeeper {
       });
     this.#options.onNews();
     this.#bell.ring();
+  }
+
+  async #cutOff(): Promise<void> {
+    const { view, log } = this.#options;
+    const { revision } = view.detachedSite!;
+    try {
+      const links = await cutOffSite(this.#options);
+      if (links === null) return;
+      this.cutOff = { links };
+      await this.write(revision, null);
+    } catch (error) {
+      if (this.cutOff === null || 'links' in this.cutOff)
+        log.warn({ err: error }, 'the site could not be cut off from other systems');
+      this.cutOff = { error };
+    }
   }
 
   #busy(): boolean {

@@ -1,5 +1,6 @@
+import { detachSite } from '../../control/sites/detach-site.ts';
 import type { Command, Define } from '../command.ts';
-import { detachSite, promoteSite, switchSites } from '../../control/sites/sites.ts';
+import { promoteSite, switchSites } from '../../control/sites/sites.ts';
 
 export const define: Define = (command) => {
   switchover(command.sub('switchover', 'make the other site the primary site, without data loss'));

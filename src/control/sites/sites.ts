@@ -1,6 +1,6 @@
 /**
- * Operations on two sites (linked clusters, one of which replicates the other): switchover,
- * promotion and detaching. The agents perform these operations, and continue if this process exits.
+ * Operations on two sites (linked clusters, one of which replicates the other): switchover
+ * and promotion. The agents perform these operations, and continue if this process exits.
  */
 import type { StatusDocument } from '../../model/api.ts';
 import type { RecoveryPoint } from '../../model/report.ts';
@@ -169,36 +169,6 @@ export function promoteSite(control: Control, force: boolean): Promise<PromotedS
         points[name] = { ...point, lsn: timeline.begin };
     }
     return { cluster: cluster.name, epoch, points, status };
-  });
-}
-
-/**
- * Separates the two sites. A standby site then accepts writes. Throws `unsafe` without `confirmed`.
- */
-export function detachSite(
-  control: Control,
-  confirmed: boolean,
-): Promise<{ cluster: string; peer: string; told: boolean }> {
-  return withCluster(control, async (cluster) => {
-    const { site } = await cluster.status();
-    if (site !== undefined && !confirmed) {
-      const standby = site.role === 'standby' ? cluster.name : site.peer.cluster;
-      throw new PgorbitError(
-        'unsafe',
-        `${cluster.name} and ${site.peer.cluster} would become independent clusters, and ${standby} would accept writes of its own`,
-        { hint: 'pgorbit site detach --yes' },
-      );
-    }
-    const { told, peer } = await cluster.call(
-      'POST /v1/site/detach',
-      {},
-      { signal: control.signal, timeoutMs: 30_000 },
-    );
-    if (!told)
-      control.progress.warn(
-        `${peer} does not answer: it still regards ${cluster.name} as its other site; when it is back, run: pgorbit site detach --cluster ${peer} --yes`,
-      );
-    return { cluster: cluster.name, peer, told };
   });
 }
 

@@ -46,6 +46,19 @@ const setting = (name: string, patch: Partial<ConfigurationInput> = {}): string 
   settingsIn(configurationOf(input(patch))).get(name) ?? null;
 
 describe('configurationOf', () => {
+  it.each([
+    [8, 'pgaudit', '0'],
+    [0, 'pg_cron, pgaudit', null],
+  ])('holds the workers of a standby whose primary has %i', (workers, preloaded, subscribers) => {
+    const held = {
+      holdsWorkers: true,
+      settings: { max_worker_processes: '0', shared_preload_libraries: 'pg_cron, pgaudit' },
+      limits: { maxWorkerProcesses: workers } as ConfigurationInput['limits'],
+    };
+    expect(setting('shared_preload_libraries', held)).toBe(preloaded);
+    expect(setting('max_logical_replication_workers', held)).toBe(subscribers);
+  });
+
   it('gives a follower its upstream and its slot', () => {
     expect(setting('primary_conninfo')).toMatch(
       /host='10.0.0.1' port='5432'.*application_name='n2@7'/,

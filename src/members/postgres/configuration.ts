@@ -18,6 +18,7 @@ import type { Account, DriverName, LogFormat } from '../../model/spec.ts';
 import { type AddressBook, knownIps } from '../../system/addresses.ts';
 import { SILENCE_MS } from '../../system/tcp.ts';
 import { sourceSslMode, type CredentialFiles } from './source.ts';
+import { holdOnStandby, PRELOADED, WORKERS } from '../../engine/extensions.ts';
 import type { DerivedSetting } from '../../model/report.ts';
 import { SENDER_TIMEOUT } from '../../wire/own-settings.ts';
 
@@ -31,6 +32,8 @@ export interface ConfigurationInput {
   isOnCeph?: boolean;
   /** The settings in the manifest. */
   settings: Record<string, string>;
+  /** Whether the group has `workers: held`. */
+  holdsWorkers?: boolean;
   derived?: readonly DerivedSetting[] | undefined;
   logFormat?: LogFormat | undefined;
   goal: Goal;
@@ -163,6 +166,8 @@ export function configurationOf(input: ConfigurationInput): string {
     if (input.limits !== null && Number(wanted) < input.limits[key])
       user[name] = String(input.limits[key]);
   }
+  if (input.holdsWorkers === true && user[WORKERS] !== input.settings[WORKERS] && !input.citus)
+    Object.assign(user, holdOnStandby(user[PRELOADED]));
   return renderConfig({ own, user });
 }
 

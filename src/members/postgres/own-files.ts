@@ -23,6 +23,7 @@ export function ownSettings(
   found: Pick<ConfigurationInput, 'limits' | 'awaitedSlots' | 'runsLogical' | 'derived' | 'syncfs'>,
 ): string {
   const settings = configurationOf({
+    holdsWorkers: orders.spec.heldWorkers !== undefined,
     major: orders.engine.major,
     member: place.member,
     driver: place.isInImage ? 'image' : environment.volume.driver,

@@ -3,7 +3,10 @@ import { slotName } from '../../../decide/group/goals.ts';
 import { newSite, siteFollowerName, siteSlotName } from '../../../decide/site/document.ts';
 import { otherSite, promoteSite, switchover } from '../../../decide/site/request.ts';
 import type { SiteDocument } from '../../../model/site.ts';
-import { PgorbitError } from '../../../system/errors.ts';
+import { PgorbitError, toReport } from '../../../system/errors.ts';
+import { until } from '../../../system/wait.ts';
+import type { Links } from '../../../model/report.ts';
+import { refuseWorkers } from '../../site/workers.ts';
 import type { Agent } from '../../agent.ts';
 import { isSite, siteNamed } from '../../../common/identity/ca.ts';
 import { begunBy, type CallContext } from '../../rpc/server.ts';
@@ -21,6 +24,8 @@ import type { Handlers } from '../handler.ts';
 const ASK_MS = 3_000;
 /** Before the other site begins a hand-over, it looks for unlogged tables. */
 const HAND_OVER_MS = 20_000;
+/** Allows a detached site to replay all WAL that it has received. */
+const CUT_OFF_MS = 300_000;
 
 /**
  * Refuses the call from any site but the linked one: a detached site may still have a valid
@@ -63,6 +68,26 @@ async function peerNow(
     // then counts as down.
     return { answers: false, epoch: 0 };
   }
+}
+
+/** The links are unknown if another agent has become the leading one. */
+async function awaitCutOff(
+  { view, keeper }: Agent,
+  signal: AbortSignal,
+): Promise<{ cutOff?: Links }> {
+  const isDone = await until(
+    () => (view.site ?? view.detachedSite) === null,
+    CUT_OFF_MS,
+    50,
+    signal,
+  );
+  const { cutOff } = keeper;
+  if (isDone) return cutOff !== null && 'links' in cutOff ? { cutOff: cutOff.links } : {};
+  throw new PgorbitError(
+    'timed-out',
+    `this site is detached, but not yet cut off from other systems: ${cutOff !== null && 'error' in cutOff ? toReport(cutOff.error).message : 'a group has no primary'}`,
+    { hint: 'the agents go on trying; `pgorbit site detach --yes` waits for them again' },
+  );
 }
 
 export const SITES_HANDLERS = {
@@ -187,11 +212,22 @@ export const SITES_HANDLERS = {
 
   'POST /v1/site/detach': async (agent, { leaving, destroying = leaving }, context) => {
     requirePeer(agent, context);
+    const { view, keeper } = agent;
+    if (view.detachedSite !== null && !isSite(context.caller)) {
+      const peer = view.detachedSite.document.peer.cluster;
+      return { told: true, peer, ...(await awaitCutOff(agent, context.signal)) };
+    }
     const { document } = present(agent);
-    let told = true;
-    if (!isSite(context.caller)) {
+    const peer = document.peer.cluster;
+    const isStandby = document.role === 'standby';
+    const cutsOff = isStandby && destroying !== true;
+    // Only its own administrators can hold its workers, so a standby site stays one until they detach it.
+    if (cutsOff && isSite(context.caller)) return { told: true, peer };
+    if (cutsOff) await refuseWorkers(agent);
+    let told = isStandby || isSite(context.caller);
+    if (isStandby && !isSite(context.caller)) {
       try {
-        await agent.keeper.line.call(
+        await keeper.line.call(
           document.peer,
           'POST /v1/site/detach',
           {},
@@ -202,15 +238,19 @@ export const SITES_HANDLERS = {
         told = error.code === 'usage';
       }
     }
-    if (destroying === true) return { told, peer: document.peer.cluster };
-    // The document may have changed during the call, so delete it whatever its revision is.
-    await changeDocument<SiteDocument>(agent.store, SITE_KEY, () => null);
+    if (destroying === true) return { told, peer };
+    keeper.cutOff = null;
+    // The document may have changed during the call, so replace it whatever its revision is.
+    await changeDocument<SiteDocument>(agent.store, SITE_KEY, () =>
+      cutsOff ? { ...document, isDetached: true } : null,
+    );
     agent.decider.soon();
+    keeper.look();
     agent.tell({
       level: 'warning',
       kind: 'site-detached',
-      message: `this cluster is on its own now: ${document.peer.cluster} was detached from it`,
+      message: `this cluster is on its own now: ${peer} was detached from it`,
     });
-    return { told, peer: document.peer.cluster };
+    return { told, peer, ...(cutsOff && (await awaitCutOff(agent, context.signal))) };
   },
 } satisfies Partial<Handlers>;

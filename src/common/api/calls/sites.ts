@@ -1,5 +1,6 @@
 /** The calls about sites. The agents of the other site may make some of them. */
 import * as z from 'zod';
+import type { Links } from '../../../model/report.ts';
 import type { SecretsDocument } from '../../../model/spec.ts';
 import {
   call,
@@ -77,7 +78,7 @@ export const detach = call({
   summary: 'Unlinks the two sites',
   callers: SITES,
   leader: true,
-  forwardMs: 15_000,
+  forwardMs: 330_000,
   request: z.object({
     destroying: z
       .literal(true)
@@ -88,5 +89,6 @@ export const detach = call({
   answer: z.object({
     told: z.boolean().describe('whether the other site was informed'),
     peer: name,
+    cutOff: opaque<Links>('what a standby site has been cut off from').exactOptional(),
   }),
 });
