@@ -47,6 +47,8 @@ export class Invariants {
   readonly #primaries = new Map<number, string>();
   /** The first record of each timeline that began because somebody promoted a member by hand. */
   readonly strays = new Set<WalRecord>();
+  /** The data that have been seen to stream, each as `member/incarnation`. */
+  readonly joined = new Set<string>();
   readonly #maintenance = new MaintenanceCheck();
   /** The terms whose primary was replaced because it hung, which must never cost a commit. */
   readonly #hung = new Set<number>();
@@ -281,6 +283,8 @@ export class Invariants {
         `the record's term goes from ${before.term} back to ${record.term}`,
       );
     this.#voters(before, record);
+    for (const { name, incarnation, joined } of Object.values(record.members))
+      if (joined) this.joined.add(`${name}/${incarnation}`);
     const isForced = record.operation?.kind === 'promote' && record.promotion !== null;
     if (isForced && this.#world.spec.storage === 'local' && !waitsForOthers(record))
       this.#forcedIn = record.term;

@@ -96,7 +96,7 @@ const isPrefix = (part: Wal, whole: Wal): boolean => whole[part.length - 1] === 
 
 /** The members on hosts with power whose WAL is intact. */
 function survivorsOf(world: World, record: GroupRecord): Survivor[] {
-  const { strays } = world.invariants;
+  const { strays, joined } = world.invariants;
   return world.disks.inUse().flatMap(({ host, marker, data }) => {
     const member = record.members[marker.member];
     if (member?.host !== host || world.off.has(host) || member.role === 'standby') return [];
@@ -106,8 +106,12 @@ function survivorsOf(world: World, record: GroupRecord): Survivor[] {
     if ([...strays].some((stray) => data.wal.includes(stray))) return [];
     // Data that await their repair are intact, unless they belong to another history. Without
     // voters, nothing bounds the commits that they lack.
+    // Nobody can vouch for new data that were absent when the primary started again in place.
     const mayBeForeign =
-      world.reverted || record.restores !== undefined || !record.voters.includes(member.name);
+      !joined.has(`${member.name}/${marker.incarnation}`) ||
+      world.reverted ||
+      record.restores !== undefined ||
+      !record.voters.includes(member.name);
     return marker.incarnation < member.incarnation && mayBeForeign ? [] : [{ member, data }];
   });
 }
