@@ -19,7 +19,7 @@ export type LaterWrites =
 /**
  * Reads the WAL up to the first commit of a client. The server may be running; what it commits
  * meanwhile may be missed.
- * @param since the end of a record, as `X/Y`
+ * @param since the end of a record at which no transaction is open, as `X/Y`
  */
 export async function laterWrites(
   dataDir: string,
@@ -43,7 +43,7 @@ async function search(dataDir: string, since: string, signal: AbortSignal): Prom
   const walDir = join(dataDir, 'pg_wal');
   const history = await readHistory(walDir, position.timeline);
   const reader = new SegmentReader(walDir, history, walSegmentSize);
-  const commits = new ClientCommits(OWN_MARK);
+  const commits = new ClientCommits(OWN_MARK, true);
   const first: Date[] = [];
   try {
     if ((await firstRecordIn(reader, start)) === null)

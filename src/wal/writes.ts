@@ -3,15 +3,20 @@
  * are those of access/rmgrlist.h, xact.h and heapam_xlog.h in PostgreSQL 15 to 19. Pure.
  *
  * A commit is a client's unless something shows otherwise, because a transaction that changes only
- * unlogged tables leaves nothing in the WAL but its commit.
+ * unlogged tables leaves nothing in the WAL but its commit. It is maintenance only if all records of
+ * its transaction were seen: a client may have loaded a table long before it runs ANALYZE.
  */
 import { decodeRecord } from './blocks.ts';
 import type { WalkedRecord } from './walker.ts';
 
-const [XLOG, XACT, STORAGE, HEAP2, HEAP] = [0, 1, 2, 9, 10];
+const [XLOG, XACT, STORAGE, STANDBY, HEAP2, HEAP] = [0, 1, 2, 8, 9, 10];
 /** CLOG, MultiXact, Standby, the indexes and CommitTs: they only accompany other records. */
 const ACCOMPANYING = new Set([3, 6, 8, 11, 12, 13, 14, 16, 17, 18]);
 
+const CHECKPOINT_SHUTDOWN = 0x00;
+const RUNNING_XACTS = 0x10;
+/** The size of xl_running_xacts without its ids, and the offset of the next id in it. */
+const RUNNING = { size: 24, nextXid: 12 };
 const RESTORE_POINT = 0x70;
 const STORAGE_TRUNCATE = 0x20;
 const HEAP2_MULTI_INSERT = 0x50;
@@ -40,9 +45,15 @@ type WalRecord = Pick<WalkedRecord, 'start' | 'totalLength' | 'head'>;
 export class ClientCommits {
   readonly #mark: Buffer;
   readonly #open = new Map<number, Kind>();
+  /** The transactions of which no record precedes the first one taken: all, or those from this id on. */
+  #whole: 'all' | number | null;
 
-  /** @param mark the name of the restore point that pgorbit's own transactions create */
-  constructor(mark: string) {
+  /**
+   * @param mark the name of the restore point that pgorbit's own transactions create
+   * @param isQuiet whether no transaction is open at the first record
+   */
+  constructor(mark: string, isQuiet = false) {
+    this.#whole = isQuiet ? 'all' : null;
     this.#mark = Buffer.from(`${mark}\0`);
   }
 
@@ -51,10 +62,22 @@ export class ClientCommits {
     const bytes = Buffer.from(record.head.buffer, record.head.byteOffset, record.head.length);
     const xid = bytes.readUInt32LE(4);
     if (bytes[17] === XACT) return this.#end(record, bytes, xid);
+    if (bytes[17] === XLOG || bytes[17] === STANDBY) this.#noteWhole(record, bytes);
     const kind = xid === 0 ? null : this.#kindOf(record, bytes);
     const before = this.#open.get(xid) ?? 'maintenance';
     if (kind !== null && KINDS.indexOf(kind) >= KINDS.indexOf(before)) this.#open.set(xid, kind);
     return null;
+  }
+
+  #noteWhole(record: WalRecord, bytes: Buffer): void {
+    const [rmid, info] = [bytes[17], bytes[16]! & 0xf0];
+    if (rmid === XLOG && info === CHECKPOINT_SHUTDOWN) this.#whole = 'all';
+    if (rmid !== STANDBY || info !== RUNNING_XACTS || this.#whole === 'all') return;
+    // No id is assigned while this record is written.
+    const { dataAt, dataLength } = decodeRecord(record);
+    const ids = bytes.readUInt32LE(dataAt) + bytes.readUInt32LE(dataAt + 4);
+    if (dataLength === RUNNING.size + 4 * ids)
+      this.#whole ??= bytes.readUInt32LE(dataAt + RUNNING.nextXid);
   }
 
   #kindOf(record: WalRecord, bytes: Buffer): Kind | null {
@@ -93,6 +116,9 @@ export class ClientCommits {
     const hasSubtransactions =
       (info & XACT_HAS_INFO) !== 0 &&
       (bytes.readUInt32LE(dataAt + AFTER_TIME) & XINFO_HAS_SUBXACTS) !== 0;
-    return kind === 'maintenance' && !hasSubtransactions ? null : timeAt(0);
+    // Ids wrap around.
+    const isWhole =
+      this.#whole === 'all' || (this.#whole !== null && ((xid - this.#whole) | 0) >= 0);
+    return kind === 'maintenance' && isWhole && !hasSubtransactions ? null : timeAt(0);
   }
 }

@@ -57,6 +57,22 @@ describe.each(suiteVersions(15))('a rewound PostgreSQL %i', (version) => {
       await work(old, seed + 400, 5, { checkpoints: true });
     },
   );
+
+  it('counts a commit whose rows precede the checkpoint and its ANALYZE, but no mere ANALYZE', async () => {
+    const { old, next } = await makePair(version, { autovacuum: 'off' });
+    await old.value('create table loaded as select 1 i');
+    await old.value('create table other as select 1 i');
+    const client = await old.connect();
+    await client.query('begin; insert into loaded values (2)');
+    await old.value('checkpoint');
+    await caughtUp(old, next);
+    await promote(next);
+    await old.value('analyze other');
+    await client.query('analyze loaded; commit');
+    await client.end();
+    await old.stop();
+    expect((await rewindTo(old, next)).discarded).toMatchObject({ commits: 1 });
+  });
 });
 
 for (const version of [15, 18]) {
