@@ -135,8 +135,12 @@ describe.skipIf(obstacle !== null)(`full disks${obstacle ? ` (skipped: ${obstacl
     'a full primary hands over, and follows when it has room',
     async () => {
       await expectCommits();
+      await ask('n1', 'create unlogged table carts as select 1 i');
       await fill('n1');
       await expect.poll(primary, WAIT).toMatch(/n[23]/);
+      expect(await events()).toMatch(
+        /empties the unlogged tables and sequences postgres.public.carts/,
+      );
       await expectCommits();
       expect(await run('n1', 'pgorbit', 'status')).toMatch(
         /n1: the disk is full.*other files.*tables/,

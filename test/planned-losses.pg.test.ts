@@ -2,6 +2,7 @@
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { sleep } from '../src/system/lifecycle.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { quorumManifest } from './support/manifest.ts';
@@ -44,6 +45,30 @@ test('a switchover refuses to empty unlogged tables and sequences, until that is
   await cluster.waitHealthy();
   await cluster.must('switchover', 'n1');
   await cluster.waitHealthy();
+});
+
+test('a row that comes after the search calls the switchover off, and is kept', async () => {
+  const { pid } = await cluster.primary();
+  const checkpointer = "select pid from pg_stat_activity where backend_type = 'checkpointer'";
+  const held = Number(await askMember(cluster, checkpointer, 'n2'));
+  const checkpoints = (): Promise<unknown> =>
+    askMember(cluster, 'select num_done from pg_stat_checkpointer');
+  const before = await checkpoints();
+  // The switchover waits for the checkpoint of n2, while n1 ends its own and searches.
+  process.kill(held, 'SIGSTOP');
+  const refusal = refused('switchover', 'n2');
+  try {
+    await expect.poll(checkpoints).not.toBe(before);
+    await sleep(3_000);
+    await inShop('insert into emptied values (5)');
+  } finally {
+    process.kill(held, 'SIGCONT');
+  }
+  expect(await refusal).toMatch(/a shop.public.emptied; n1 remains.*switchover n2 --accept-loss/s);
+  await cluster.waitHealthy();
+  expect(await primary()).toBe('n1');
+  expect((await cluster.primary()).pid).not.toBe(pid);
+  expect(await inShop('table emptied')).toMatchObject({ results: [{ rows: [['5']] }] });
 });
 
 test('a minor upgrade restarts the primary in place, which keeps the rows', async () => {

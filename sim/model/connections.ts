@@ -12,7 +12,8 @@ type Effects =
   | 'connectLogger'
   | 'makeLoggerSlot'
   | 'askLineage'
-  | 'findUnlogged'
+  | 'searchLosses'
+  | 'leftInFiles'
   | 'ping'
   | 'knock';
 
@@ -23,7 +24,8 @@ export function connectionsOf(agent: ModelAgent): Pick<Machine, Effects> {
     connect: (target) => new ModelSql(agent, target),
     connectLogger: (control) => connectLogger(agent, control),
     // The simulated servers have no unlogged tables.
-    findUnlogged: async () => [],
+    searchLosses: async () => ({ found: [], files: {}, slots: [] }),
+    leftInFiles: async () => ({ unlogged: [], slots: [] }),
     async makeLoggerSlot(logger, name) {
       await agent.pause();
       const server = disks.listening(logger.port);

@@ -21,7 +21,8 @@ import {
   suspendPostgres,
   type Postmaster,
 } from '../engine/postmaster.ts';
-import { findUnlogged } from '../engine/unlogged-contents.ts';
+import { leftInFilesTask, type LeftInFiles } from '../engine/left-in-files.ts';
+import { searchLosses, type Known } from '../engine/unlogged-contents.ts';
 import { findWatchdogs, startWatchdog } from '../engine/watchdog.ts';
 import type { SqlTarget } from '../engine/sql.ts';
 import type { Abandoned } from '../model/restore.ts';
@@ -309,7 +310,18 @@ export const MACHINE = {
     new LoggerClient(control, timeoutMs),
   makeLoggerSlot,
   askLineage,
-  findUnlogged,
+  searchLosses,
+  leftInFiles: async (
+    account: Account,
+    dataDir: string,
+    known: Known,
+    signal: AbortSignal,
+  ): Promise<LeftInFiles> =>
+    account.run(
+      leftInFilesTask,
+      { dataDir: await reach(dataDir, account.user), known },
+      { signal },
+    ),
   knock,
   ping,
 };

@@ -11,6 +11,7 @@ import '../engine/data-directory.ts';
 import '../engine/disk-usage.ts';
 import '../engine/foreign/clean.ts';
 import '../engine/later-writes.ts';
+import '../engine/left-in-files.ts';
 import '../engine/pidfile.ts';
 import '../engine/preflight.ts';
 import '../engine/tablespaces.ts';

@@ -265,6 +265,11 @@ export const memberReport = object({
   hasGuests: flag,
   /** The unlogged tables and sequences with contents, once a primary is ready for a switchover. */
   unlogged: optional(texts),
+  /**
+   * The unlogged contents and logical slots that the primary has found in the step `stop` of a
+   * switchover, and not before. Complete when it has reached that goal.
+   */
+  lateLosses: optional(object({ unlogged: texts, slots: texts })),
   /** Present while no login like a client's has passed on this server, or been refused. */
   unchecked: flag,
   /** Absent for loggers, and while the server does not answer. A change alone causes no decision. */

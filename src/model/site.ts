@@ -6,8 +6,8 @@ import { timelineFork, walPosition, type WalPosition } from './position.ts';
 import type { Endpoint, GroupRecord } from './record.ts';
 import {
   optional,
-  flag,
   boolean,
+  flag,
   list,
   map,
   nullable,
@@ -48,6 +48,8 @@ const handOver = object({
   /** Where the WAL of each group ends, by group name. */
   ends: map(walPosition),
   begun: optional(begun),
+  /** Present if a person has accepted the loss of unlogged tables and logical slots. */
+  acceptLoss: flag,
 });
 export type HandOver = TypeOf<typeof handOver>;
 

@@ -388,6 +388,8 @@ export class HostMembers {
       ]),
       replicas: otherReplicas(record, member.name),
       ...(this.#options.view.site === null && { rivals: rivalsOf(record, member.name) }),
+      ...(this.#options.view.site?.document.role === 'primary' &&
+        this.#options.view.site.document.handOver !== null && { leavesSite: true }),
       ...(hasOneHost(this.#options.view) && { isOnlyHost: true }),
       tls: this.#tlsOf(group, spec.hosts[member.host]?.address ?? '', engine.major, routed),
       ...(routed && { routed }),

@@ -17,7 +17,7 @@ import { groupAnswer } from '../../decide/site/answer.ts';
 import type { SiteAnswer, SiteDocument } from '../../model/site.ts';
 import { decideSite, type GroupFacts, type Timers } from '../../decide/site/decide.ts';
 import { addressesOf, siteFollowerName } from '../../decide/site/document.ts';
-import { factsOf } from '../../decide/site/facts.ts';
+import { factsOf, lossOf } from '../../decide/site/facts.ts';
 import type { Ask } from '../../decide/site/request.ts';
 import { isFresh, siteView, type Heard } from '../../decide/site/view.ts';
 import { PgorbitError, toReport } from '../../system/errors.ts';
@@ -225,9 +225,14 @@ export class SiteKeeper {
 
   #facts(): Record<string, GroupFacts> {
     const { view, seen, now } = this.#options;
-    const groups = Object.keys(view.cluster?.document.spec.groups ?? {});
+    const groups = Object.entries(view.cluster?.document.spec.groups ?? {});
     return Object.fromEntries(
-      groups.map((name) => [name, factsOf(view.groups.get(name)?.record, seen(name), now())]),
+      groups.map(([name, spec]) => {
+        const record = view.groups.get(name)?.record;
+        const primary = seen(name)[record?.primary ?? '']?.report;
+        const copied = this.heard?.answer.groups[name]?.slots;
+        return [name, { ...factsOf(record, seen(name), now()), ...lossOf(spec, primary, copied) }];
+      }),
     );
   }
 

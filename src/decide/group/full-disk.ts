@@ -11,6 +11,7 @@ import { finish } from './finish.ts';
 import { awaitsFullPrimary, PROMISE_MS } from './hand-over.ts';
 import { acknowledgementsOf } from './quorum.ts';
 import { repairRecalled } from './recall.ts';
+import { strandedSlots, warnOfLosses } from './switchover-losses.ts';
 import { arePromisesAFence, askedMembers, voterSets } from './witnesses.ts';
 
 /** By then a failed query has deleted its files, and disks that fill together have all said so. */
@@ -74,7 +75,11 @@ export function successorsOfFull(context: Context, primary: string): string[] {
 }
 
 /** It has no step `checkpoint`: PostgreSQL panics if a checkpoint finds no space. */
-export const switchoverFromFull = (id: string, from: string, to: string): Operation => ({
+export const switchoverFromFull = (
+  id: string,
+  from: string,
+  to: string,
+): Extract<Operation, { kind: 'switchover' }> => ({
   id,
   kind: 'switchover',
   from,
@@ -129,8 +134,10 @@ export function primaryFull(context: Context): boolean {
   if (roomFor < FULL_MS) return false;
   finish(context, false, `canceled because the disk of the primary ${primary} is full`);
   const id = `full-${primary}-${term}-${context.member(primary).restarts}`;
+  // To stay is an outage, and soon a panic, which empties the unlogged tables as well.
+  const switchover = { ...switchoverFromFull(id, primary, next.name), losesSlots: true };
   context.change({
-    operation: switchoverFromFull(id, primary, next.name),
+    operation: switchover,
     fullPrimary: { member: primary, tried: true },
   });
   context.tell({
@@ -138,6 +145,10 @@ export function primaryFull(context: Context): boolean {
     kind: 'primary-full',
     member: primary,
     message: `the disk of the primary ${primary} is full; switching over to ${next.name}`,
+  });
+  warnOfLosses(context, switchover, {
+    unlogged_tables: [],
+    logical_slots: strandedSlots(context.spec, report),
   });
   return true;
 }

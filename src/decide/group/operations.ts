@@ -27,7 +27,7 @@ import {
   mayLose,
   refusalOf,
   strandedSlots,
-  type Losses,
+  warnOfLosses,
 } from './switchover-losses.ts';
 import { hasSeveralDisks } from './witnesses.ts';
 import type { Operation, WalPosition } from '../../model/record.ts';
@@ -165,6 +165,7 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
     finish(context, false, `${operation.from} is no longer the primary`);
     return true;
   }
+  const command = `switchover ${operation.to}`;
   if (operation.step === 'checkpoint') {
     if (awaitsNews(context, operation.to)) return false;
     if (!isElectable(context, operation.to) || !streams(context, operation.to)) {
@@ -180,7 +181,7 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
       unlogged_tables: from?.unlogged ?? [],
       logical_slots: strandedSlots(context.spec, from),
     };
-    const refusal = acceptsLoss(operation) ? null : refusalOf(context.spec, losses);
+    const refusal = acceptsLoss(operation) ? null : refusalOf(context.spec, losses, command);
     if (refusal !== null) {
       withhold(context, operation, refusal);
       return true;
@@ -207,6 +208,22 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
     return true;
   }
   if (operation.step === 'stop') {
+    const { unlogged = [], slots = [] } = from?.lateLosses ?? {};
+    const losses = {
+      unlogged_tables: unlogged,
+      logical_slots: uncopied(context, slots, operation.to),
+    };
+    // After a crash this is a failover, and a start in place would empty the tables too.
+    const goesOn = acceptsLoss(operation) || from?.cleanStop === false;
+    const refusal = goesOn ? null : refusalOf(context.spec, losses, command);
+    if (refusal !== null) {
+      if (from?.pid === null && !operation.orRestarts)
+        context.changeMember(operation.from, {
+          restarts: context.member(operation.from).restarts + 1,
+        });
+      withhold(context, operation, refusal);
+      return true;
+    }
     if (from === null || from.pid !== null || from.reached !== 'stop') {
       if (context.heldFor(`${operation.id}:stop`, true) <= STEP_MS) return false;
       context.changeMember(operation.from, {
@@ -231,6 +248,7 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
       );
       return true;
     }
+    warnOfLosses(context, operation, losses);
     startPromotion(context, operation.to, {
       planned: from.cleanStop === true,
       operation: operation.id,
@@ -242,14 +260,18 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
   return false;
 }
 
+const lastingSlots = (context: Context, member: string): string[] =>
+  (context.report(member)?.logicalSlots ?? []).flatMap(({ name, lasts }) => (lasts ? name : []));
+
+/** Those of `slots` of which the member `to` has no complete copy. */
+const uncopied = (context: Context, slots: readonly string[], to: string): string[] =>
+  traitsOf(context.spec).movesImage
+    ? []
+    : slots.filter((name) => !lastingSlots(context, to).includes(name));
+
 /** The failover slots of the member `from` of which the member `to` has no complete copy yet. */
-function missingSlots(context: Context, from: string, to: string): string[] {
-  if (traitsOf(context.spec).movesImage) return [];
-  const slotsOf = (member: string): string[] =>
-    (context.report(member)?.logicalSlots ?? []).flatMap(({ name, lasts }) => (lasts ? name : []));
-  const copied = slotsOf(to);
-  return slotsOf(from).filter((name) => !copied.includes(name));
-}
+const missingSlots = (context: Context, from: string, to: string): string[] =>
+  uncopied(context, lastingSlots(context, from), to);
 
 /** Calls off a switchover that would lose something. One that belongs to a restart ends in place. */
 function withhold(context: Context, operation: Of<'switchover'>, refusal: PgorbitError): void {
@@ -268,25 +290,6 @@ function withhold(context: Context, operation: Of<'switchover'>, refusal: Pgorbi
     operation: id,
     message: `${from} restarts in place, because ${refusal.message}`,
   });
-}
-
-function warnOfLosses(context: Context, { id, to }: Of<'switchover'>, losses: Losses): void {
-  if (losses.unlogged_tables.length > 0)
-    context.tell({
-      level: 'warning',
-      kind: 'unlogged-tables',
-      member: to,
-      operation: id,
-      message: `the switchover to ${to} empties the unlogged tables and sequences ${losses.unlogged_tables.join(', ')}`,
-    });
-  if (losses.logical_slots.length > 0)
-    context.tell({
-      level: 'warning',
-      kind: 'logical-slots',
-      member: to,
-      operation: id,
-      message: `consumers of the logical slots ${losses.logical_slots.join(', ')} can't continue on ${to}: only slots with \`failover\` are copied, from PostgreSQL 17 on`,
-    });
 }
 
 /**

@@ -186,7 +186,7 @@ function operationFor(
         if (candidates(context).includes(to)) return { id, kind: 'promote', to, acceptLoss: false };
       }
       refuseIfHung(context, request.to);
-      return fromCrashedFull(context, request.to, id) ?? plannedSwitchover(context, request, id);
+      return fromCrashedFull(context, request, id) ?? plannedSwitchover(context, request, id);
     case 'promote': {
       known(context, [request.member]);
       if (
@@ -277,7 +277,11 @@ function plannedSwitchover(
   const { spec } = context;
   const from = presentPrimary(context);
   const to = switchoverTarget(context, wanted);
-  const refusal = refusalOf(spec, { logical_slots: strandedSlots(spec, context.report(from)) });
+  const refusal = refusalOf(
+    spec,
+    { logical_slots: strandedSlots(spec, context.report(from)) },
+    `switchover ${to}`,
+  );
   if (refusal !== null && !acceptLoss) throw refusal;
   return {
     id,
@@ -358,11 +362,17 @@ function refuseFull(context: Context, wanted: string | null): void {
 }
 
 /** The switchover from a primary that its full disk has stopped; null in any other case. */
-function fromCrashedFull(context: Context, wanted: string | null, id: string): Operation | null {
+function fromCrashedFull(
+  context: Context,
+  { to: wanted, acceptLoss }: Extract<OperateRequest, { kind: 'switchover' }>,
+  id: string,
+): Operation | null {
   const { primary } = context.record;
   if (primary === null || !isFull(context, primary) || context.report(primary)?.ready) return null;
   const to = successorsOfFull(context, primary).find((name) => (wanted ?? name) === name);
-  return to === undefined ? null : switchoverFromFull(id, primary, to);
+  return to === undefined
+    ? null
+    : { ...switchoverFromFull(id, primary, to), ...(acceptLoss && { acceptLoss }) };
 }
 
 function refuseIfHung(context: Context, wanted: string | null): void {

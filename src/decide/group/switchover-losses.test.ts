@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { codeOf } from '../../system/testing/fixtures.ts';
-import { Scene } from './testing/build.ts';
+import { down, FULL, ROOMY, Scene } from './testing/build.ts';
 
 const SWITCHOVER = { kind: 'switchover', group: 'main', to: 'n2' } as const;
 const CARTS = 'shop.public.carts';
@@ -85,4 +85,69 @@ it('leaves a stopping host all the same, and tells of the losses', () => {
   withCarts(scene).report('n1', { reached: 'checkpoint', unlogged: [CARTS], ...PLAIN_SLOT });
   expect(scene.decide().operation).toMatchObject({ step: 'stop' });
   expect(scene.events).toEqual(['unlogged-tables', 'logical-slots']);
+});
+
+const stopped = (lateLosses: { unlogged: string[]; slots: string[] }, isClean = true) =>
+  ({ ...down(isClean), reached: 'stop', lateLosses }) as const;
+
+function inStepStop(acceptLoss = false): Scene {
+  const scene = new Scene();
+  scene.ask({ ...SWITCHOVER, acceptLoss });
+  for (const name of ['n1', 'n2']) scene.report(name, { reached: 'checkpoint' });
+  expect(scene.decide().operation).toMatchObject({ step: 'stop' });
+  return scene;
+}
+
+it.each([
+  { unlogged: [CARTS], slots: [] },
+  { unlogged: [], slots: ['feed'] },
+])('starts the primary again in place if its files have %j', (late) => {
+  expect(inStepStop().report('n1', stopped(late)).decide()).toMatchObject({
+    primary: 'n1',
+    promotion: null,
+    members: { n1: { restarts: 2, goal: { kind: 'primary' } } },
+    results: [
+      { error: { code: 'unsafe', hint: expect.stringContaining('switchover n2 --accept-loss') } },
+    ],
+  });
+});
+
+it.each([
+  ['that is accepted', true, true],
+  ['the primary has crashed', false, false],
+])('names a late loss and goes on if %s', (_, acceptLoss, isClean) => {
+  const scene = inStepStop(acceptLoss).report(
+    'n1',
+    stopped({ unlogged: [CARTS], slots: [] }, isClean),
+  );
+  expect(scene.decide().promotion?.candidate).toBe('n2');
+  expect(scene.events).toContain('unlogged-tables');
+});
+
+function withFullPrimary(): Scene {
+  const scene = new Scene().witness('n2', 'n3');
+  Object.assign(scene.spec, { storage: 'local', volume: null, commit: 'async' });
+  for (const name of ['n1', 'n2', 'n3']) scene.report(name, ROOMY);
+  scene.decide();
+  return scene.report('n1', FULL);
+}
+
+it('leaves a full disk all the same, and tells of the losses', () => {
+  const scene = withFullPrimary().report('n1', PLAIN_SLOT);
+  expect(scene.wait(3_000).operation).toMatchObject({ step: 'stop' });
+  expect(scene.events).toContain('logical-slots');
+  scene.report('n1', stopped({ unlogged: [CARTS], slots: [] }));
+  expect(scene.decide().promotion?.candidate).toBe('n2');
+  expect(scene.events).toContain('unlogged-tables');
+});
+
+it('refuses a requested switchover from a full primary without stopping it', () => {
+  const scene = withFullPrimary();
+  scene.ask(SWITCHOVER);
+  scene.decide();
+  scene.report('n1', { lateLosses: { unlogged: [CARTS], slots: [] } });
+  expect(scene.decide()).toMatchObject({
+    members: { n1: { restarts: 1 } },
+    results: [{ error: { code: 'unsafe' } }],
+  });
 });

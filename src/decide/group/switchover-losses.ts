@@ -4,9 +4,10 @@ import type { MemberReport } from '../../model/report.ts';
 import type { GroupSpec, SwitchoverLoss } from '../../model/spec.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { PgorbitError } from '../../system/errors.ts';
+import type { Context } from './context.ts';
 
 /** The names of the unlogged tables and sequences that have contents, and of the logical slots. */
-export type Losses = Record<SwitchoverLoss, readonly string[]>;
+type Losses = Record<SwitchoverLoss, readonly string[]>;
 
 const WORDS: Record<SwitchoverLoss, { harm: string; remedy: string }> = {
   unlogged_tables: {
@@ -22,7 +23,7 @@ const WORDS: Record<SwitchoverLoss, { harm: string; remedy: string }> = {
 export const mayLose = (spec: GroupSpec, kind: SwitchoverLoss): boolean =>
   spec.switchoverMayLose?.includes(kind) === true;
 
-/** Whether a flag or a stopping host lets the switchover go on despite its losses. */
+/** Whether a flag, a stopping host or a full disk lets the switchover go on despite its losses. */
 export const acceptsLoss = (operation: Extract<Operation, { kind: 'switchover' }>): boolean =>
   operation.acceptLoss === true || operation.losesSlots === true;
 
@@ -50,4 +51,27 @@ export function refusalOf(
       hint: `${kinds.map((kind) => WORDS[kind].remedy).join('; ')}. \`pgorbit ${command} --accept-loss\` accepts the loss once, and the group's key \`switchover_may_lose: [${kinds.join(', ')}]\` for good`,
     },
   );
+}
+
+export function warnOfLosses(
+  context: Context,
+  { id, to }: { id: string; to: string },
+  losses: Losses,
+): void {
+  if (losses.unlogged_tables.length > 0)
+    context.tell({
+      level: 'warning',
+      kind: 'unlogged-tables',
+      member: to,
+      operation: id,
+      message: `the switchover to ${to} empties the unlogged tables and sequences ${losses.unlogged_tables.join(', ')}`,
+    });
+  if (losses.logical_slots.length > 0)
+    context.tell({
+      level: 'warning',
+      kind: 'logical-slots',
+      member: to,
+      operation: id,
+      message: `consumers of the logical slots ${losses.logical_slots.join(', ')} can't continue on ${to}: only slots with \`failover\` are copied, from PostgreSQL 17 on`,
+    });
 }

@@ -2,6 +2,8 @@ import { describe, expect, test } from 'vitest';
 import type { SiteAnswer, HandOver, SiteDocument } from '../../model/site.ts';
 import { decideSite, type GroupFacts, type SiteInput } from './decide.ts';
 import { nextEpoch } from './document.ts';
+import { lossOf } from './facts.ts';
+import { Scene } from '../group/testing/build.ts';
 import { promoteSite, switchover, type Ask } from './request.ts';
 import { NOTHING_RUNS } from '../operation/running.ts';
 import { answer, site } from './testing/build.ts';
@@ -89,6 +91,27 @@ describe('the primary site', () => {
     expect(
       decide(own, null, { main: facts('ready') }, { now: 61_000, timers: first.timers }).document,
     ).toMatchObject({ handOver: null, note: expect.stringMatching(/did not stop within 60 s/) });
+  });
+
+  test('calls a hand-over off for what the stopped primary has found, unless that is accepted', () => {
+    const scene = new Scene().report('n1', {
+      reached: 'stop',
+      lateLosses: { unlogged: ['shop.public.carts'], slots: ['feed'] },
+    });
+    const groups = {
+      main: {
+        ...facts('stopped'),
+        ...lossOf(scene.spec, scene.input().seen['n1']!.report, ['feed']),
+      },
+    };
+    const after = (patch: Partial<HandOver>) =>
+      decide({ ...site('primary'), handOver: handOver(patch) }, null, groups).document;
+    expect(after({})).toMatchObject({
+      role: 'primary',
+      handOver: null,
+      note: expect.stringMatching(/carts \(.*site switchover --accept-loss/),
+    });
+    expect(after({ acceptLoss: true })).toMatchObject({ role: 'standby' });
   });
 
   test('detaches itself when the other site has detached, which a standby site does not do', () => {

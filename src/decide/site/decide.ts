@@ -33,6 +33,8 @@ export interface GroupFacts {
   end: WalPosition | null;
   /** The WAL position of the group's leader. */
   position: WalPosition | null;
+  /** What the hand-over would lose, unless the manifest accepts that. */
+  loss?: string;
 }
 
 export type Timers = Readonly<Record<string, number>>;
@@ -225,11 +227,15 @@ function handOver(
   );
   const late = heldFor(`step:${epoch}:${step}`, true) > STEP_MS;
   const reached = step === 'checkpoint' ? 'checkpointed' : 'stopped';
-  if (failed !== undefined || late || entries.length === 0) {
+  const loss = own.handOver.acceptLoss
+    ? undefined
+    : entries.find(([, facts]) => facts.loss)?.[1].loss;
+  if (failed !== undefined || late || entries.length === 0 || loss !== undefined) {
     const why =
-      failed !== undefined
+      loss ??
+      (failed !== undefined
         ? `the primary of group ${failed[0]} ${failed[1].state === 'failed' ? 'did not shut down cleanly' : 'does not answer'}`
-        : `the primaries did not ${step === 'stop' ? 'stop' : 'complete their checkpoints'} within ${STEP_MS / 1000} s`;
+        : `the primaries did not ${step === 'stop' ? 'stop' : 'complete their checkpoints'} within ${STEP_MS / 1000} s`);
     const note = `the hand-over was canceled: ${why}`;
     return {
       document: { ...own, handOver: null, note },

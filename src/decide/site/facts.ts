@@ -1,5 +1,8 @@
 /** The state of a group for the decision about its site, from the group's record and reports. */
 import type { Seen } from '../group/context.ts';
+import { refusalOf } from '../group/switchover-losses.ts';
+import type { MemberReport } from '../../model/report.ts';
+import type { GroupSpec } from '../../model/spec.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import { leaderReport, positionIn } from './answer.ts';
 import type { GroupFacts } from './decide.ts';
@@ -38,4 +41,24 @@ export function factsOf(
         ? 'checkpointed'
         : 'ready',
   };
+}
+
+/**
+ * What the primary has found in the steps of a hand-over.
+ * @param copied the logical slots of which the other site has a complete copy
+ */
+export function lossOf(
+  spec: GroupSpec,
+  primary: MemberReport | undefined,
+  copied: readonly string[] = [],
+): Pick<GroupFacts, 'loss'> {
+  if (primary?.reached !== 'checkpoint' && primary?.reached !== 'stop') return {};
+  const { unlogged = [], logicalSlots = [], lateLosses } = primary;
+  const slots = [...logicalSlots.map(({ name }) => name), ...(lateLosses?.slots ?? [])];
+  const losses = {
+    unlogged_tables: [...unlogged, ...(lateLosses?.unlogged ?? [])],
+    logical_slots: slots.filter((name) => !copied.includes(name)),
+  };
+  const refusal = refusalOf(spec, losses, 'site switchover');
+  return refusal === null ? {} : { loss: `${refusal.message} (${refusal.hint})` };
 }

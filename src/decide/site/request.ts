@@ -42,7 +42,7 @@ export type SwitchoverAct =
  * yet, this cancels the hand-over: the other site stores that it declines.
  * @throws PgorbitError `usage`, `unsafe`, `state-conflict`
  */
-export function switchover(ask: Ask, to: string, begun?: Begun): SwitchoverAct {
+export function switchover(ask: Ask, to: string, begun?: Begun, acceptLoss = false): SwitchoverAct {
   const { own, self, answer } = ask;
   if (to !== self.cluster && to !== own.peer.cluster)
     throw new PgorbitError('usage', `there is no site ${to}`, {
@@ -74,6 +74,7 @@ export function switchover(ask: Ask, to: string, begun?: Begun): SwitchoverAct {
         step: 'checkpoint',
         ends: {},
         ...(begun && { begun }),
+        ...(acceptLoss && { acceptLoss }),
       },
       note: null,
     },

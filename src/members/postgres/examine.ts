@@ -7,6 +7,7 @@ import { withSettings } from '../../engine/accounts.ts';
 import type { DataLook } from '../../engine/data-directory.ts';
 import { allEnded } from '../../system/all-ended.ts';
 import type { Holding } from '../../common/place.ts';
+import { noteLateLosses } from './losses.ts';
 import { mayWrite } from './may-write.ts';
 import type { Member } from './member.ts';
 import type { Facts } from './next-step.ts';
@@ -124,6 +125,8 @@ async function read(member: Member, holding: Holding, looked: DataLook | null): 
     !runs && whole !== null && data !== null
       ? await howItStopped(member.data, data.control, member.orders.goal.kind === 'stop', log)
       : null;
+  if (stopped !== null && !data?.standbySignal)
+    await noteLateLosses(member, stopped.clean === true);
   const debris = there && whole === null;
   // Somebody else has begun a smart shutdown. It refuses new clients, and pgorbit's own sessions
   // would keep it waiting for ever.

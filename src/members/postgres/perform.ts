@@ -9,6 +9,7 @@ import { withSettings } from '../../engine/accounts.ts';
 import { isAway } from '../../engine/sql.ts';
 import type { Endpoint } from '../../model/record.ts';
 import { requireSource } from '../require-source.ts';
+import { holdsStop } from './losses.ts';
 import type { Member } from './member.ts';
 import type { Step } from './next-step.ts';
 import { requireCopyAllowed } from './require-copy.ts';
@@ -118,6 +119,7 @@ export async function perform(
       if (await isStillVerified(member, signal)) await start(member, step.as);
       return null;
     case 'stop': {
+      if (await holdsStop(member, signal)) return null;
       member.nowDoing(step.mode === 'smart' ? 'waiting for its sessions to end' : 'stopping');
       if (step.astray) await noteAstray(member);
       else if (step.mode === 'fast') noteOwnShutdown(member);

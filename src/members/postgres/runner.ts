@@ -163,6 +163,8 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     if (member.observer.crash !== null) report.crash = member.observer.crash;
     if (report.ready && member.observer.problems.isUnchecked) report.unchecked = true;
     if (member.memory.unlogged.length > 0) report.unlogged = member.memory.unlogged;
+    const { late } = member.memory;
+    if (late?.unlogged.length || late?.slots.length) report.lateLosses = late;
     if (stall !== null) report.stall = stall;
     if (this.#watch.hasKilled) report.killed = true;
     if (upstreamStall !== null) report.upstreamStall = upstreamStall;

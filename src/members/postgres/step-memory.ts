@@ -1,4 +1,6 @@
 /** The outcomes of steps that can't be read from the member's files or from its server. */
+import type { LeftInFiles } from '../../engine/left-in-files.ts';
+import type { Search } from '../../engine/unlogged-contents.ts';
 import type { WholeWal } from '../../engine/whole-wal.ts';
 import type { WalPosition } from '../../model/record.ts';
 import type { Basics } from '../base.ts';
@@ -7,7 +9,11 @@ export class StepMemory {
   readonly #member: Pick<Basics, 'orders'>;
   /** The value of #checkpointKey at the last checkpoint. */
   #checkpointedFor: string | null = null;
-  #unlogged: string[] = [];
+  /** The last search of a primary that hands over (losses.ts). */
+  search: Search | null = null;
+  /** See `MemberReport.lateLosses`. */
+  late: LeftInFiles | null = null;
+  areFilesSeen = false;
   /** The incarnation for which a rewind failed. */
   #rewindFailedFor = 0;
   /** The incarnation for which the files from before a major upgrade could not be reused. */
@@ -33,7 +39,7 @@ export class StepMemory {
 
   /** See `MemberReport.unlogged`. */
   get unlogged(): string[] {
-    return this.checkpointed ? this.#unlogged : [];
+    return this.checkpointed ? (this.search?.found ?? []) : [];
   }
 
   /** If so, the member gets a new copy of the data. */
@@ -67,8 +73,9 @@ export class StepMemory {
     this.#verified = null;
   }
 
-  noteCheckpoint(unlogged: string[] = []): void {
-    this.#unlogged = unlogged;
+  noteCheckpoint(search: Search | null = null): void {
+    this.#forgetLosses();
+    this.search = search;
     this.#checkpointedFor = this.#checkpointKey;
   }
 
@@ -80,10 +87,18 @@ export class StepMemory {
     this.#removed = true;
   }
 
+  #forgetLosses(): void {
+    this.search = this.late = null;
+    this.areFilesSeen = false;
+  }
+
   /** Forgets the outcomes that belong to an earlier goal. */
   forgetOutdated(): void {
     const { kind } = this.#member.orders.goal;
-    if (kind === 'primary' || kind === 'follow') this.#checkpointedFor = null;
+    if (kind === 'primary' || kind === 'follow') {
+      this.#checkpointedFor = null;
+      this.#forgetLosses();
+    }
     if (kind !== 'remove') this.#removed = false;
   }
 }

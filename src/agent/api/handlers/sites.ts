@@ -152,7 +152,7 @@ export const SITES_HANDLERS = {
     const { revision, document } = present(agent);
     const ask = agent.keeper.ask(document);
     const wanted = to ?? otherSite(ask);
-    let act = switchover(ask, wanted, begunBy(context));
+    let act = switchover(ask, wanted, begunBy(context), acceptLoss);
     if (act.do === 'write' && act.document.handOver !== null && !acceptLoss) {
       await refuseSiteLosses(agent, ask.answer!);
       // Another operation may have begun meanwhile.
