@@ -3,6 +3,7 @@
  * taken. The markers of several repositories leave their marks there for each other, so that each
  * repository gets every barrier, and so that they do not take each other's marks for activity.
  */
+import { MARK_AS_OWN } from '../../engine/own-transaction.ts';
 import { quoteLiteral } from '../../engine/quote.ts';
 import type { Sql } from '../../engine/sql.ts';
 import type { Backend } from '../../router/servers/backend.ts';
@@ -64,7 +65,7 @@ export async function postMoment(
     `with served as (update ${TABLE} set moment = $1 where id = any ($2) and ${IS_AWAITED}),
     outdated as (delete from ${TABLE}
       where not (${IS_AWAITED}) and (barrier is null or coalesce((moment->>'at')::float8, 0) < $3))
-    insert into ${TABLE} (moment) values ($1)`,
+    insert into ${TABLE} (moment) values ($1) returning (${MARK_AS_OWN})`,
     [JSON.stringify({ ...moment, activity }), barriers, moment.at - KEPT_MS],
   );
 }
