@@ -25,6 +25,8 @@ it.each(suiteVersions(18))(
     create unlogged table pending (i int); create unlogged table unused (id serial);
     create unlogged table distant (i int) tablespace far; create unlogged sequence drawn;
     create unlogged table information_schema.own as select 1 i`,
+      'create unlogged table queue as select 1 i; create unlogged sequence moved',
+      'begin; select from queue for update; savepoint s; delete from queue; commit',
       'begin; insert into emptied values (0); rollback',
       "select pg_create_logical_replication_slot('early', 'pgoutput')",
     );
@@ -38,6 +40,7 @@ it.each(suiteVersions(18))(
     await open.end();
     await run(
       `insert into refilled values (2); insert into distant values (1); select nextval('drawn');
+    select setval('moved', 5000, false);
     create unlogged table born (i int primary key); insert into born values (1);
     select from born for update`,
       "select pg_create_logical_replication_slot('late', 'pgoutput')",
@@ -48,7 +51,9 @@ it.each(suiteVersions(18))(
     const { unlogged, slots } = await leftInFiles(server.data, search, signal);
     expect(slots).toEqual(['late']);
     expect(unlogged.toSorted()).toEqual([
-      ...['distant', 'drawn', 'pending', 'refilled'].map((name) => `postgres.public.${name}`),
+      ...['distant', 'drawn', 'moved', 'pending', 'refilled'].map(
+        (name) => `postgres.public.${name}`,
+      ),
       `with the file ${born}`,
     ]);
   },

@@ -4,9 +4,8 @@
  * The layouts are those of bufpage.h, htup_details.h, sequence.h and slot.c in PostgreSQL 15 to 19.
  */
 import { join } from 'node:path';
-import { task } from '../system/account.ts';
-import { ifMissing } from '../system/errors.ts';
-import { open, readdir, readFile } from '../system/paths/fs.ts';
+import { bulkTask } from '../system/account.ts';
+import { open, readdir, readFile, statSync } from '../system/paths/fs.ts';
 import { NAMED, type Known } from './unlogged-contents.ts';
 import { majorOf } from './upgrade/carried.ts';
 
@@ -20,10 +19,18 @@ const SEQUENCE = { at: BLOCK - 8, magic: 0x1717, isCalled: 16 };
 /** The offset of the database in a slot's file. A physical slot has none. */
 const SLOT_DATABASE = 80;
 
-/** The search has read every table that it found empty, which has marked all its rows as dead. */
-const isDead = (infomask: number): boolean =>
-  (infomask & (XMIN_COMMITTED | XMIN_INVALID)) === XMIN_INVALID ||
-  (infomask & (XMAX_COMMITTED | XMAX_LOCK_ONLY)) === XMAX_COMMITTED;
+/**
+ * The search has read every table that it found empty, which has marked its rows as dead, except those
+ * that a multixact has deleted. But it would have seen any live row from before its horizon.
+ */
+function isDead(page: Buffer, at: number, horizon: number | undefined): boolean {
+  const infomask = page.readUInt16LE(at + INFOMASK);
+  return (
+    (infomask & (XMIN_COMMITTED | XMIN_INVALID)) === XMIN_INVALID ||
+    (infomask & (XMAX_COMMITTED | XMAX_LOCK_ONLY)) === XMAX_COMMITTED ||
+    (horizon !== undefined && ((page.readUInt32LE(at) - horizon) | 0) < 0)
+  );
+}
 
 function* tuplesOf(page: Buffer): Generator<number> {
   for (let at = ITEMS; at < page.readUInt16LE(LOWER); at += 4) {
@@ -32,31 +39,35 @@ function* tuplesOf(page: Buffer): Generator<number> {
   }
 }
 
-/** Null if the page leaves open whether its relation has contents. */
-function verdictOf(page: Buffer): boolean | null {
-  const special = page.readUInt16LE(SPECIAL);
-  if (special === 0 || special === BLOCK)
-    return tuplesOf(page).some((at) => !isDead(page.readUInt16LE(at + INFOMASK))) || null;
-  const isSequence = special === SEQUENCE.at && page.readUInt32LE(special) === SEQUENCE.magic;
-  return (
-    isSequence &&
-    tuplesOf(page).some((at) => page[at + page[at + DATA_OFFSET]! + SEQUENCE.isCalled] !== 0)
-  );
+/** The last value of a sequence, and whether it has been drawn. */
+function stateOf(page: Buffer): string {
+  const [at = 0] = tuplesOf(page);
+  const data = at + page[at + DATA_OFFSET]!;
+  return `${page.readBigInt64LE(data)} ${page[data + SEQUENCE.isCalled]}`;
 }
 
-async function hasContents(file: string, signal: AbortSignal): Promise<boolean> {
-  const chunk = Buffer.allocUnsafe(CHUNK);
+/** @param chunk a buffer of whole pages */
+async function hasContents(
+  file: string,
+  horizon: number | undefined,
+  chunk: Buffer,
+  signal: AbortSignal,
+): Promise<boolean> {
   for (let segment = 0; ; segment++) {
-    await using handle = await open(segment === 0 ? file : `${file}.${segment}`).catch(
-      ifMissing(null),
-    );
-    if (handle === null) return false;
-    for (let length = CHUNK; length > 0;) {
+    const path = segment === 0 ? file : `${file}.${segment}`;
+    if (!statSync(path, { throwIfNoEntry: false })?.size) return false;
+    await using handle = await open(path);
+    for (let length = chunk.length; length === chunk.length;) {
       signal.throwIfAborted();
-      length = (await handle.read(chunk, 0, CHUNK, null)).bytesRead;
+      length = (await handle.read(chunk, 0, chunk.length, null)).bytesRead;
       for (let at = 0; at + BLOCK <= length; at += BLOCK) {
-        const verdict = verdictOf(chunk.subarray(at, at + BLOCK));
-        if (verdict !== null) return verdict;
+        const page = chunk.subarray(at, at + BLOCK);
+        const special = page.readUInt16LE(SPECIAL);
+        if (special === SEQUENCE.at && page.readUInt32LE(special) === SEQUENCE.magic)
+          return stateOf(page) !== stateOf(await readFile(`${file}_init`));
+        const isIndex = special !== 0 && special !== BLOCK;
+        if (isIndex) return false;
+        if (tuplesOf(page).some((tuple) => !isDead(page, tuple, horizon))) return true;
       }
     }
   }
@@ -95,9 +106,13 @@ export async function leftInFiles(
     const state = await readFile(join(dataDir, 'pg_replslot', name, 'state'));
     if (state.readUInt32LE(SLOT_DATABASE) !== 0) left.slots.push(name);
   }
+  const chunk = Buffer.allocUnsafe(CHUNK);
   for (const file of known.files === null ? [] : await unloggedFiles(dataDir)) {
     const name = known.files?.[file];
-    if (name === null || !(await hasContents(join(dataDir, file), signal))) continue;
+    // A table that is rewritten gets a new file, and keeps its old rows.
+    const horizon = name === undefined ? undefined : known.horizon;
+    if (name === null || !(await hasContents(join(dataDir, file), horizon, chunk, signal)))
+      continue;
     if (left.unlogged.length === NAMED)
       return { ...left, unlogged: [...left.unlogged, 'and more'] };
     left.unlogged.push(name ?? `with the file ${file}`);
@@ -105,7 +120,7 @@ export async function leftInFiles(
   return left;
 }
 
-export const leftInFilesTask = task(
+export const leftInFilesTask = bulkTask(
   'left-in-files',
   ({ dataDir, known }: { dataDir: string; known: Known }, { signal }) =>
     leftInFiles(dataDir, known, signal),

@@ -42,6 +42,8 @@ select pg_relation_filepath(c.oid) as file, case when relkind in ('r', 'S')
   and nspname not in ('pg_catalog', 'information_schema') then format('%I.%I', nspname, relname) end as name
 from pg_class c join pg_namespace n on n.oid = relnamespace where relpersistence = 'u'`;
 
+const HORIZON = 'select pg_snapshot_xmin(pg_current_snapshot())::xid::text as horizon';
+
 /** What a search has seen, for the look at the files after the shutdown (left-in-files.ts). */
 export interface Known {
   /**
@@ -49,6 +51,8 @@ export interface Known {
    * Null if the search has not seen them all.
    */
   files: Record<string, string | null> | null;
+  /** All transactions before this ID had ended when the search began. */
+  horizon?: number;
   /** All replication slots. */
   slots: string[];
 }
@@ -103,6 +107,7 @@ export async function searchLosses(
     ({ name }) => name,
   );
   if (tables === 'none') return { found: [], files: null, slots };
+  const [snapshot] = await server.query<{ horizon: string }>(HORIZON, [], { timeoutMs });
   const files: Known['files'] = {};
   let isComplete = true;
   const databases = await server.query<{ name: string }>(DATABASES, [], { timeoutMs });
@@ -136,7 +141,7 @@ export async function searchLosses(
     if (found.length > NAMED)
       return { found: [...found.slice(0, NAMED), 'and more'], files: null, slots };
   }
-  return { found, files: isComplete ? files : null, slots };
+  return { found, files: isComplete ? files : null, slots, horizon: Number(snapshot!.horizon) };
 }
 
 /**

@@ -215,7 +215,9 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
     };
     // After a crash this is a failover, and a start in place would empty the tables too.
     const goesOn = acceptsLoss(operation) || from?.cleanStop === false;
-    const refusal = goesOn ? null : refusalOf(context.spec, losses, command);
+    // If the disk has filled in the step before, the search may have ended only since.
+    const all = { ...losses, unlogged_tables: [...(from?.unlogged ?? []), ...unlogged] };
+    const refusal = goesOn ? null : refusalOf(context.spec, all, command);
     if (refusal !== null) {
       if (from?.pid === null && !operation.orRestarts)
         context.changeMember(operation.from, {

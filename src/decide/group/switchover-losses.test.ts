@@ -124,6 +124,14 @@ it.each([
   expect(scene.events).toContain('unlogged-tables');
 });
 
+it('heeds a search that has ended after the step `checkpoint`', () => {
+  const report = { ...stopped({ unlogged: [], slots: [] }), unlogged: [CARTS] };
+  expect(inStepStop().report('n1', report).decide()).toMatchObject({
+    promotion: null,
+    results: [{ error: { code: 'unsafe' } }],
+  });
+});
+
 function withFullPrimary(): Scene {
   const scene = new Scene().witness('n2', 'n3');
   Object.assign(scene.spec, { storage: 'local', volume: null, commit: 'async' });

@@ -11,6 +11,8 @@ const SEARCH_MS = 10_000;
 /** Writes already fail while a primary with a full disk searches. */
 const FULL_SEARCH_MS = 3_000;
 const HOLD_MS = 250;
+/** A leading agent that has not called the switchover off by then can still do so after the shutdown. */
+const MOST_HOLDS = 20;
 
 const handsOver = ({ orders, place }: Member): boolean =>
   orders.leavesSite === true || (orders.successor ?? place.member) !== place.member;
@@ -44,8 +46,18 @@ export async function holdsStop(member: Member, signal: AbortSignal): Promise<bo
     memory.late = memory.search && { unlogged: memory.search.found, slots: [] };
   }
   if (!orders.refusesLoss || !memory.late?.unlogged.length) return false;
+  if (++memory.holds > MOST_HOLDS) return false;
   await member.sleep(HOLD_MS, signal);
   return true;
+}
+
+/** Starts the process that noteLateLosses() needs, while the primary still serves clients. */
+export async function prepareLook(member: Member, signal: AbortSignal): Promise<void> {
+  const { machine, account } = member.environment;
+  if (!handsOver(member) || member.observation?.inRecovery === true) return;
+  await machine
+    .leftInFiles(account, member.place.dataDir, { files: null, slots: [] }, signal)
+    .catch(() => undefined);
 }
 
 /** Looks once at the files of a primary that has stopped for a switchover. */
@@ -53,10 +65,10 @@ export async function noteLateLosses(member: Member, isClean: boolean): Promise<
   const { memory, orders, place, environment } = member;
   if (orders.goal.kind !== 'stop' || !handsOver(member) || memory.areFilesSeen) return;
   const { machine, account, log } = environment;
-  const { found, files, slots } = memory.search ?? { found: [], files: {}, slots: [] };
+  const { found, ...seen } = memory.search ?? { found: [], files: {}, slots: [] };
   // After a crash the files say nothing, and PostgreSQL empties the tables wherever it starts.
   const skips = !isClean || mayLose(orders.spec, 'unlogged_tables');
-  const known = { files: skips ? null : files, slots };
+  const known = skips ? { ...seen, files: null } : seen;
   const left = await machine
     .leftInFiles(account, place.dataDir, known, AbortSignal.timeout(SEARCH_MS))
     .catch((err: unknown) => {

@@ -14,6 +14,8 @@ export class StepMemory {
   /** See `MemberReport.lateLosses`. */
   late: LeftInFiles | null = null;
   areFilesSeen = false;
+  /** How often the primary has put its shutdown off because of `late`. */
+  holds = 0;
   /** The incarnation for which a rewind failed. */
   #rewindFailedFor = 0;
   /** The incarnation for which the files from before a major upgrade could not be reused. */
@@ -90,6 +92,7 @@ export class StepMemory {
   #forgetLosses(): void {
     this.search = this.late = null;
     this.areFilesSeen = false;
+    this.holds = 0;
   }
 
   /** Forgets the outcomes that belong to an earlier goal. */

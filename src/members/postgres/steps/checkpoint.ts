@@ -1,6 +1,6 @@
 /** Shortens the shutdown that follows, and finds the unlogged tables that a switchover would empty. */
 import { hasProxy } from '../../../engine/routed-rules.ts';
-import { searchLosses } from '../losses.ts';
+import { prepareLook, searchLosses } from '../losses.ts';
 import { mayKeepWriting } from '../may-write.ts';
 import type { Member } from '../member.ts';
 import { awaitStatements } from './drain.ts';
@@ -10,6 +10,7 @@ export async function checkpoint(member: Member, signal: AbortSignal): Promise<v
   // A switchover that will be refused is not worth a checkpoint.
   const early = refusesLoss ? await searchLosses(member) : null;
   if (early?.found.length) return member.memory.noteCheckpoint(early);
+  await prepareLook(member, signal);
   if (hasProxy(spec) && member.observation?.inRecovery === false) {
     member.nowDoing('waiting for running statements');
     await awaitStatements(member, signal);
