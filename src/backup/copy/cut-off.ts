@@ -69,14 +69,34 @@ async function cutWith(sql: Sql, database: string, statement: string): Promise<s
 }
 
 /**
- * With the name of its slot, DROP SUBSCRIPTION would drop the slot that the source uses. The catalog
- * is shared, so `sql` may be in another database.
+ * From PostgreSQL 19 on, a disabled subscription with retain_dead_tuples keeps VACUUM from removing
+ * any row. This gives it the state that follows max_retention_duration: the option stays, the slot
+ * pg_conflict_detection loses its xmin, and the worker resumes the retention once it runs again.
+ * @returns more assignments for an UPDATE that disables subscriptions
  */
-export const cutSubscriptions = (sql: Sql, database: string, oid: number): Promise<string[]> =>
+export async function andEndRetention(sql: Sql): Promise<string> {
+  const found = await sql.query(
+    "select from pg_attribute where attrelid = 'pg_subscription'::regclass and attname = 'subretentionactive'",
+    [],
+    PATIENT,
+  );
+  return found.length > 0 ? ', subretentionactive = false' : '';
+}
+
+/**
+ * With the name of its slot, DROP SUBSCRIPTION would drop the slot that the source uses. The catalog
+ * is shared, so `sql` may be in another database. A subscription by SERVER ignores `subconninfo`, which
+ * then only marks it, and loses its publisher with that foreign server.
+ */
+export const cutSubscriptions = async (
+  sql: Sql,
+  database: string,
+  oid: number,
+): Promise<string[]> =>
   cutWith(
     sql,
     database,
-    `update pg_subscription set subenabled = false, subslotname = null, subconninfo = '${NOWHERE}'
+    `update pg_subscription set subenabled = false, subslotname = null, subconninfo = '${NOWHERE}'${await andEndRetention(sql)}
      where subdbid = ${oid} returning subname as name`,
   );
 

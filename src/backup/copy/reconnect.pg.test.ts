@@ -132,6 +132,22 @@ describe.each(installedVersions())('PostgreSQL %i', (version) => {
       await ask('drop foreign data wrapper alike cascade; drop event trigger trap', database);
   });
 
+  it.runIf(version >= 19)('retains no dead rows for a subscription that is cut off', async () => {
+    await ask(`create subscription r connection 'host=/far' publication p
+      with (connect = false, retain_dead_tuples = true)`);
+    const retention = () =>
+      server.value(
+        "select concat_ws(' ', subretaindeadtuples, subretentionactive) from pg_subscription where subname = 'r'",
+      );
+    expect(await retention()).toBe('t t');
+    await disconnect(connect);
+    expect(await retention()).toBe('t f');
+    await reconnect(connect);
+    expect(await retention()).toBe('t f');
+    await ask('alter subscription r set (slot_name = none)');
+    await ask('drop subscription r');
+  });
+
   it('leaves alone what has been pointed at a test system', async () => {
     await disconnect(connect);
     await ask(

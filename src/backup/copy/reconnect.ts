@@ -41,8 +41,12 @@ const read = (database: number, ...links: string[]): string => `
     encode(convert_to(former::text, getdatabaseencoding()), 'hex') as former
   from (${links.join(' union all ')}) as link(object, is_server, former)`;
 
+/** Null before PostgreSQL 19. ALTER SUBSCRIPTION … SERVER leaves `subconninfo` as it is. */
+const SERVER = "row_to_json(pg_subscription)->>'subserver'";
+
 const subscriptionsOf = (database: number): string => `
-    select oid, false, json_build_object('conninfo', subconninfo, 'slot', subslotname, 'enabled', subenabled)
+    select oid, false, json_build_object('conninfo', subconninfo, 'slot', subslotname, 'enabled', subenabled,
+      'server', ${SERVER})
     from pg_subscription where subdbid = ${database} and subconninfo is distinct from '${NOWHERE}'`;
 
 const CLOSING = `select ${CLOSED}::oid, false, '{}'::json`;
@@ -107,10 +111,6 @@ const PUT_BACK = `
     select object, is_server, convert_from(decode(former, 'hex'), getdatabaseencoding())::json as former
     from json_to_recordset($1::json) as link(database oid, object oid, is_server bool, former text)
     where database = ${THIS_DATABASE}
-  ), subscriptions as (
-    update pg_subscription set subconninfo = former->>'conninfo', subslotname = former->>'slot'
-    from stored where not is_server and oid = object and subconninfo = '${NOWHERE}'
-    returning subname, (former->>'enabled')::bool as enabled
   ), servers as (
     update pg_foreign_server s set srvoptions = nullif(
       array_remove(srvoptions, '${NOWHERE}') || array(select json_array_elements_text(former->'options')), '{}')
@@ -119,6 +119,13 @@ const PUT_BACK = `
       then array(select one from unnest(srvoptions) one where one ~ '${ADDRESS}') = array['${NOWHERE}']
       else srvoptions is null end
     returning s.oid, srvname, nullif((former->'logins')::text, 'null')::json as logins
+  ), subscriptions as (
+    update pg_subscription set subconninfo = former->>'conninfo', subslotname = former->>'slot'
+    from stored where not is_server and oid = object and subconninfo = '${NOWHERE}'
+      and ${SERVER} is not distinct from former->>'server'
+      and not exists (select from stored one where one.is_server
+        and one.object::text = stored.former->>'server' and one.object not in (select oid from servers))
+    returning subname, (former->>'enabled')::bool as enabled
   ), logins as (
     update pg_user_mapping m set umoptions = array(select json_array_elements_text(login->'options'))
     from servers, json_array_elements(logins) login

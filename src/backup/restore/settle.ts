@@ -5,6 +5,7 @@ import { setUpAccounts } from '../../engine/accounts.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import { dropUndoRoles } from '../../engine/undo/rights/clean-up.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
+import { andEndRetention } from '../copy/cut-off.ts';
 
 /**
  * Sets the passwords of pgorbit's accounts to those of the new cluster, and drops the roles of an undo
@@ -23,7 +24,7 @@ export async function settleCopy(
     await forgetCitusAddresses(sql, connect);
     // ALTER SUBSCRIPTION would need a session in its database, which may refuse that.
     const rows = await sql.query<{ database: string; name: string }>(
-      `with disabled as (update pg_subscription set subenabled = false where subenabled returning subdbid, subname)
+      `with disabled as (update pg_subscription set subenabled = false${await andEndRetention(sql)} where subenabled returning subdbid, subname)
        select datname as database, subname as name from disabled join pg_database on oid = subdbid order by 1, 2`,
     );
     return rows.map(({ database, name }) => `${database}.${name}`);
