@@ -1,11 +1,12 @@
 /** A restored copy, a detached site and a promoted standby do not act on the systems with which their source works. */
 import { existsSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { TestPostgres } from '../src/wal/testing/postgres.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
-import { targetsOf } from './support/connect.ts';
+import { connectTo, targetsOf } from './support/connect.ts';
 import { queryAt } from './support/old-servers.ts';
 
 const HAS_CRON = existsSync('/usr/share/postgresql/15/extension/pg_cron.control');
@@ -123,6 +124,68 @@ groups:
   expect(await askCopy('b', 'table stock')).toBe(1);
   expect(await askCopy('b', SUBSCRIPTION)).toBe('t s');
   expect(await askCopy('b', 'show shared_preload_libraries')).toBe(HAS_CRON ? 'pg_cron' : '');
+});
+
+test('no client of a detached site reaches another system through a foreign server', async () => {
+  // Without workers to hold, no restart ends the sessions.
+  const port = cluster.firstPort + 30;
+  const manifest = async (name: string, first: number, more = ''): Promise<string> => {
+    const file = `${cluster.folder}/${name}.yaml`;
+    await writeFile(
+      file,
+      `cluster: ${name}
+${more}
+engine: { bin: /usr/lib/postgresql/15/bin }
+hosts: { h1: { address: 127.0.0.1, port: ${first} } }
+groups:
+  main:
+    storage: local
+    members:
+      n1: { role: primary, port: ${first + 1} }
+      ${more && `n2: { role: replica, port: ${first + 2} }`}
+`,
+    );
+    return file;
+  };
+  const up = async (name: string, first: number, more?: string): Promise<void> => {
+    await cluster.must('up', await manifest(name, first, more), '--cluster', name);
+    onTestFinished(async () => void (await cluster.must('destroy', '--cluster', name, '--yes')));
+  };
+  await other.value('create table orders (i int)');
+  await up('live', port);
+  for (const statement of [
+    'create extension postgres_fdw',
+    'create extension dblink',
+    `create server other foreign data wrapper postgres_fdw options (host '127.0.0.1', port '${other.port}')`,
+    "create user mapping for postgres server other options (user 'postgres')",
+    'create foreign table orders (i int) server other',
+  ])
+    await askCopy('live', statement);
+  await up('twin', port + 3, 'standby_of: live');
+  const targetOf = async (member: string) =>
+    targetsOf(await cluster.uri('--cluster', 'twin', '--member', member))[0]!;
+  const targets = [await targetOf('n1'), await targetOf('n2')];
+  const linked = await Promise.all(targets.map((target) => connectTo(target)));
+  for (const client of linked) {
+    client.on('error', () => {});
+    onTestFinished(() => client.end());
+    await client.query("select dblink_connect('kept', 'other')");
+  }
+  const detached = new AbortController();
+  const writers = targets.map(async (target) => {
+    while (!detached.signal.aborted)
+      await queryAt(target, 'insert into orders values (1)').catch(() => sleep(5));
+  });
+  await cluster
+    .must('site', 'detach', '--yes', '--cluster', 'twin')
+    .finally(() => detached.abort());
+  await askCopy('twin', 'create table own ()');
+  await Promise.all(writers);
+  for (const client of linked)
+    await expect(
+      client.query("select dblink_exec('kept', 'insert into orders values (2)')"),
+    ).rejects.toThrow();
+  expect(await other.value('select count(*) from orders')).toBe('0');
 });
 
 test("a promoted standby takes nothing from its source's slot until `resume --reconnect`", async () => {

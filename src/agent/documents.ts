@@ -151,6 +151,12 @@ export class ClusterView {
     return null;
   }
 
+  /** Whether the site is detached, and the group has yet to be cut off from other systems. */
+  awaitsCutOff(group: string): boolean {
+    const site = this.detachedSite?.document;
+    return site !== undefined && site.cutOffGroups?.includes(group) !== true;
+  }
+
   close(): void {
     this.#unwatch();
   }

@@ -12,7 +12,12 @@ import type { RoutedRules } from './routed-rules.ts';
 
 export const ROOT_MAP = 'pgorbit_root';
 
+/** Comes before all lines that admit clients. */
+export const NO_CLIENTS = 'local\tall\tall\treject\nhost\tall\tall\tall\treject';
+
 export interface HbaInput {
+  /** Whether only pgorbit's own accounts may connect. */
+  keepsClientsOut?: boolean | undefined;
   /** The role as which only root logs in by the Unix socket, without a password, if ROOT_MAP says so. */
   rootAs?: string | undefined;
   /** The account that replicas and archivers replicate with. */
@@ -102,6 +107,8 @@ export function renderHba(input: HbaInput): string {
     add(kind(address), 'all', own, address, scram);
   }
   add('host', onlyReplicates ? 'all,replication' : 'replication', replication, 'all', 'reject');
+  if (input.keepsClientsOut)
+    lines.push('# Until this copy is cut off from other systems:', NO_CLIENTS);
   if (input.replicationUser === UNDO_LOGINS) {
     lines.push('# For the roles of undo, which are members of that account while they log in:');
     for (const address of near) add(kind(address), 'all', `+${UNDO_LOGINS}`, address, scram);

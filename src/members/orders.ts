@@ -116,6 +116,8 @@ export interface Orders {
   leaves?: true;
   /** Present during a switchover: the member that takes over. */
   successor?: string;
+  /** Present on a detached site until the group is cut off from other systems. */
+  keepsClientsOut?: true;
   /** Present while this site hands over to the other one. */
   leavesSite?: true;
   /** Present during a switchover that is called off if it would empty unlogged tables. */

@@ -80,6 +80,8 @@ export const siteDocument = object({
   note: textOrNull,
   /** This standby site is on its own, and has yet to be cut off from other systems. */
   isDetached: flag,
+  /** The groups of a detached site that are cut off already. The others admit no clients. */
+  cutOffGroups: optional(texts),
 });
 export type SiteDocument = TypeOf<typeof siteDocument>;
 

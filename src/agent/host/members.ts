@@ -390,6 +390,7 @@ export class HostMembers {
       ...(this.#options.view.site === null && { rivals: rivalsOf(record, member.name) }),
       ...(this.#options.view.site?.document.role === 'primary' &&
         this.#options.view.site.document.handOver !== null && { leavesSite: true }),
+      ...(this.#options.view.awaitsCutOff(record.group) && { keepsClientsOut: true }),
       ...(hasOneHost(this.#options.view) && { isOnlyHost: true }),
       tls: this.#tlsOf(group, spec.hosts[member.host]?.address ?? '', engine.major, routed),
       ...(routed && { routed }),

@@ -7,8 +7,7 @@ import { AdoptionKeeper } from '../adoption/keeper.ts';
 import { isDue, refuseInvalid } from '../../common/identity/validity.ts';
 import { certificatesIn } from '../../common/identity/ca.ts';
 import { makeKey, makeRequest } from '../../common/identity/request.ts';
-import type { Links } from '../../model/report.ts';
-import { cutOffSite } from './cut-off.ts';
+import { SiteCutter } from './cut-off.ts';
 import { PeerLine } from './peer-line.ts';
 import { isSilence } from '../../common/rpc/silence.ts';
 import type { SiteView } from '../../decide/group/site-view.ts';
@@ -36,8 +35,7 @@ export class SiteKeeper {
   readonly line = new PeerLine();
   /** A foreign server that the cluster adopts takes the place of the other site. */
   readonly source: AdoptionKeeper;
-  /** What this agent has cut off since the site was detached, or why that fails. */
-  cutOff: { links: Links } | { error: unknown } | null = null;
+  readonly cutter: SiteCutter;
   readonly #options: KeeperOptions;
   readonly #bell = new Bell();
   readonly #decideBell = new Bell();
@@ -53,6 +51,7 @@ export class SiteKeeper {
   constructor(options: KeeperOptions) {
     this.#options = options;
     this.source = new AdoptionKeeper(options);
+    this.cutter = new SiteCutter(options);
   }
 
   start(life: Lifecycle): void {
@@ -68,7 +67,7 @@ export class SiteKeeper {
     life.run('deciding about the site', async (signal) => {
       while (!signal.aborted) {
         if (view.site !== null && store.leadership().self) await this.#decide();
-        if (view.detachedSite !== null && store.leadership().self) await this.#cutOff();
+        if (view.detachedSite !== null && store.leadership().self) this.cutter.look();
         await this.#decideBell.wait(this.#rest(DECIDE_MS), signal);
       }
     });
@@ -88,7 +87,9 @@ export class SiteKeeper {
   #rest(ms: number): number {
     const { store, view } = this.#options;
     if ((view.site ?? view.detachedSite) === null || !store.leadership().self) return Infinity;
-    return this.#busy() || (view.site === null && this.cutOff === null) ? BUSY_POLL_MS : ms;
+    return this.#busy() || (view.site === null && this.cutter.error === undefined)
+      ? BUSY_POLL_MS
+      : ms;
   }
 
   /** To be called when the leadership has changed: discards the other site's last answer. */
@@ -202,21 +203,6 @@ export class SiteKeeper {
       });
     this.#options.onNews();
     this.#bell.ring();
-  }
-
-  async #cutOff(): Promise<void> {
-    const { view, log } = this.#options;
-    const { revision } = view.detachedSite!;
-    try {
-      const links = await cutOffSite(this.#options);
-      if (links === null) return;
-      this.cutOff = { links };
-      await this.write(revision, null);
-    } catch (error) {
-      if (this.cutOff === null || 'links' in this.cutOff)
-        log.warn({ err: error }, 'the site could not be cut off from other systems');
-      this.cutOff = { error };
-    }
   }
 
   #busy(): boolean {

@@ -8,12 +8,14 @@ import type {
   Expected,
   DataDirectory,
 } from '../../engine/data-directory.ts';
+import { NO_CLIENTS } from '../../engine/hba.ts';
 import type { Goal } from '../../model/record.ts';
 import { BAD_DATA } from '../../model/repair.ts';
 import { allEnded } from '../../system/all-ended.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { LastResult, same } from '../../system/same.ts';
 import { ownCredentials } from './credentials.ts';
+import { endClients } from './end-clients.ts';
 import { admitsRoot, ownAccess, ownSettings } from './own-files.ts';
 import type { MemberBase } from '../base.ts';
 import type { MemberEnvironment } from '../orders.ts';
@@ -84,6 +86,11 @@ export class Configurator {
   /** The settings that follow from `memory` and the disks, as of the last look at the configuration. */
   get fitted(): Fitted | undefined {
     return this.#fitted;
+  }
+
+  /** Whether the running server admits no clients, and has none. */
+  get keepsClientsOut(): boolean {
+    return this.#loaded?.text.includes(NO_CLIENTS) === true;
   }
 
   /** Whether the server answers, and has not loaded the credentials of its orders. */
@@ -168,6 +175,9 @@ export class Configurator {
     const written = this.write(member.observation?.inRecovery ?? false, goal);
     const [text] = await allEnded([written, first]);
     await member.sql().reload();
+    const { secrets, machine } = member.environment;
+    if (text.includes(NO_CLIENTS) && !this.keepsClientsOut)
+      await endClients(member.sql(), secrets, machine.clock);
     this.noteLoaded(text, reloads);
     member.observer.settings.reloaded();
   }
@@ -232,6 +242,7 @@ export class Configurator {
       routed,
       environment.secrets,
       admitsRoot(orders),
+      orders.keepsClientsOut,
     ];
     const access = this.#access.of(from, () => {
       const { hba, ident } = ownAccess(member);

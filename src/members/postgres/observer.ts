@@ -11,6 +11,7 @@ import { ActivityMeter } from './activity.ts';
 import type { Facts } from './next-step.ts';
 import type { Observation } from './observe.ts';
 import { ProblemList } from './problem-list.ts';
+import { CLIENTS_KEPT_OUT } from './problems.ts';
 import { SettingsInForce } from './settings-in-force.ts';
 import { SilentStreams } from './silent-streams.ts';
 import type { Runtime } from '../../contract/member-files.ts';
@@ -190,6 +191,7 @@ export class Observer {
       { member: place.member, quorum, observation, inForce, refused, limits },
       written,
       [
+        ...(member.configurator.keepsClientsOut ? [CLIENTS_KEPT_OUT] : []),
         ...(member.configurator.fitted?.problems ?? []),
         ...(observation.inRecovery
           ? []

@@ -5,6 +5,7 @@ import { resetNotes } from '../../engine/resets.ts';
 import { hasProxy } from '../../engine/routed-rules.ts';
 import { trustsRouters } from '../../engine/server-tls.ts';
 import type { Goal } from '../../model/record.ts';
+import type { SecretsDocument } from '../../model/spec.ts';
 import { traitsOf, walRootOf } from '../../model/storage.ts';
 import { configurationOf, keepsLogicalSlots, type ConfigurationInput } from './configuration.ts';
 import { knowsRouters } from './credentials.ts';
@@ -54,6 +55,10 @@ export function ownSettings(
 export const admitsRoot = ({ goal, ceph }: Basics['orders']): boolean =>
   goal.kind === 'create' && ceph !== undefined;
 
+/** The agent has to log in with its next account before it can load other rules. */
+export const ownUsers = ({ agent, monitor, adoption }: SecretsDocument): string[] =>
+  [agent, monitor, adoption?.own.agent].flatMap((account) => account?.user ?? []);
+
 /** The files that control who may connect. */
 export const ownAccess = ({
   environment: { secrets },
@@ -61,10 +66,8 @@ export const ownAccess = ({
 }: Basics): Pick<Configuration, 'hba' | 'ident'> => ({
   hba: renderHba({
     replicationUser: secrets.replication.user,
-    // The agent has to log in with its next account before it can load other rules.
-    ownUsers: [secrets.agent, secrets.monitor, secrets.adoption?.own.agent].flatMap(
-      (account) => account?.user ?? [],
-    ),
+    ownUsers: ownUsers(secrets),
+    keepsClientsOut: orders.keepsClientsOut,
     rules: orders.routed && hasProxy(orders.spec) ? [] : (orders.spec.hba ?? []),
     routers: orders.routed === undefined && hasProxy(orders.spec),
     pgbouncer: orders.spec.pgbouncer !== undefined,

@@ -103,6 +103,12 @@ export const refusedClients = ({ message, ...more }: Refusal): Finding => ({
   ...more,
 });
 
+export const CLIENTS_KEPT_OUT: Finding = refusedClients({
+  message: 'this site is detached, and the group is not yet cut off from other systems',
+  hint: 'that needs a primary that can commit; `pgorbit site detach --yes` waits for it, and names what fails',
+  stops: 'writes',
+});
+
 export function formerValues(member: string, { settings, why }: RefusedSettings): Finding {
   const values = Object.entries(settings).map(
     ([name, value]) => `${name} = ${shownSetting(name, value) || "''"}`,

@@ -3,6 +3,7 @@ import { slotName } from '../../../decide/group/goals.ts';
 import { newSite, siteFollowerName, siteSlotName } from '../../../decide/site/document.ts';
 import { otherSite, promoteSite, switchover } from '../../../decide/site/request.ts';
 import type { SiteDocument } from '../../../model/site.ts';
+import { writeObstacle } from '../../../model/writes.ts';
 import { PgorbitError, toReport } from '../../../system/errors.ts';
 import { until } from '../../../system/wait.ts';
 import type { Links } from '../../../model/report.ts';
@@ -26,6 +27,8 @@ const ASK_MS = 3_000;
 const HAND_OVER_MS = 20_000;
 /** Allows a detached site to replay all WAL that it has received. */
 const CUT_OFF_MS = 300_000;
+/** How long to wait afterwards for the members to admit clients again. */
+const OPEN_MS = 10_000;
 
 /**
  * Refuses the call from any site but the linked one: a detached site may still have a valid
@@ -72,7 +75,7 @@ async function peerNow(
 
 /** The links are unknown if another agent has become the leading one. */
 async function awaitCutOff(
-  { view, keeper }: Agent,
+  { view, keeper, decider }: Agent,
   signal: AbortSignal,
 ): Promise<{ cutOff?: Links }> {
   const isDone = await until(
@@ -81,12 +84,21 @@ async function awaitCutOff(
     50,
     signal,
   );
-  const { cutOff } = keeper;
-  if (isDone) return cutOff !== null && 'links' in cutOff ? { cutOff: cutOff.links } : {};
+  const { links, error } = keeper.cutter;
+  if (isDone) {
+    const isOpen = (group: string): boolean =>
+      Object.values(decider.seen(group)).every(
+        ({ report }) => writeObstacle(report.problems)?.code !== 'clients-refused',
+      );
+    await until(() => view.groups.keys().every(isOpen), OPEN_MS, 50, signal);
+    return links === null ? {} : { cutOff: links };
+  }
   throw new PgorbitError(
     'timed-out',
-    `this site is detached, but not yet cut off from other systems: ${cutOff !== null && 'error' in cutOff ? toReport(cutOff.error).message : 'a group has no primary'}`,
-    { hint: 'the agents go on trying; `pgorbit site detach --yes` waits for them again' },
+    `this site is detached, but not yet cut off from other systems: ${error === undefined ? 'a group has no primary' : toReport(error).message}`,
+    {
+      hint: 'the agents go on trying, and such a group admits no clients meanwhile; `pgorbit site detach --yes` waits for them again',
+    },
   );
 }
 
@@ -239,7 +251,7 @@ export const SITES_HANDLERS = {
       }
     }
     if (destroying === true) return { told, peer };
-    keeper.cutOff = null;
+    keeper.cutter.forget();
     // The document may have changed during the call, so replace it whatever its revision is.
     await changeDocument<SiteDocument>(agent.store, SITE_KEY, () =>
       cutsOff ? { ...document, isDetached: true } : null,

@@ -10,6 +10,11 @@ const POLL_MS = 10;
 const USUAL_MS = 500;
 const PROMOTE_MS = 20_000;
 
+/** A client that outlasted the promotion of a detached site could write through its foreign servers. */
+export async function keepClientsOut({ orders, configurator }: Member): Promise<void> {
+  if (orders.keepsClientsOut && !configurator.keepsClientsOut) await configurator.reload();
+}
+
 /**
  * Records that the running server is being asked to promote. This must be called before PostgreSQL
  * is asked, because the request can't be withdrawn and the promotion may complete at any time.

@@ -12,7 +12,7 @@ import type { CatchUp, Goal, WalPosition } from '../../../model/record.ts';
 import type { Member } from '../member.ts';
 import { sameSlots } from '../slots.ts';
 import { cutUpstream } from './promise.ts';
-import { notePromotion, promote, reserveTimelines } from './promote.ts';
+import { keepClientsOut, notePromotion, promote, reserveTimelines } from './promote.ts';
 import { conflictEnder, positionOfStandby, replayed, replayTo } from './replay.ts';
 
 type Promote = Extract<Goal, { kind: 'promote' }>;
@@ -55,6 +55,7 @@ export async function takeOverElected(
     await replayTo(member, parseLsn(end.lsn), signal);
     member.nowDoing(PREPARING, { publish: false });
   }
+  await keepClientsOut(member);
   // The server may have been promoted by hand before it had all WAL. The next round handles that.
   if (!(await member.sql().isInRecovery())) return;
   const promoting = member.now();

@@ -12,7 +12,7 @@ import { formatLsn, parseLsn } from '../../../system/lsn.ts';
 import type { Goal } from '../../../model/record.ts';
 import { acceptingLoss, type Predecessor } from '../../storage/storage.ts';
 import type { Member } from '../member.ts';
-import { notePromotion, promote, reserveTimelines } from './promote.ts';
+import { keepClientsOut, notePromotion, promote, reserveTimelines } from './promote.ts';
 import { replayed, replayTo } from './replay.ts';
 import type { Marker } from '../../../contract/member-files.ts';
 
@@ -59,6 +59,7 @@ export async function takeOver(
     if (promotedIn > replayedTerm && replay.isComplete && (await left.hasLeftRecovery()))
       replayedTerm = promotedIn;
   }
+  await keepClientsOut(member);
   // Somebody may have promoted this member by hand before replay finished. Leave its term unmarked,
   // so that nextStep() stops the server.
   if (!(await member.sql().isInRecovery())) return;
