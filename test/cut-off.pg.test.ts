@@ -184,7 +184,7 @@ groups:
   for (const client of linked)
     await expect(
       client.query("select dblink_exec('kept', 'insert into orders values (2)')"),
-    ).rejects.toThrow();
+    ).rejects.toThrow('not queryable');
   expect(await other.value('select count(*) from orders')).toBe('0');
 });
 

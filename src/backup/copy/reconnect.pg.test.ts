@@ -132,7 +132,8 @@ describe.each(installedVersions())('PostgreSQL %i', (version) => {
       await ask('drop foreign data wrapper alike cascade; drop event trigger trap', database);
   });
 
-  it.runIf(version >= 19)('retains no dead rows for a subscription that is cut off', async () => {
+  it('retains no dead rows for a subscription that is cut off', async ({ skip }) => {
+    skip(version < 19, 'needs PostgreSQL 19');
     await ask(`create subscription r connection 'host=/far' publication p
       with (connect = false, retain_dead_tuples = true)`);
     const retention = () =>
