@@ -118,15 +118,19 @@ function findings(context: Context, name: string, loss: Loss): Finding | 'nothin
   const { promised, error } = report;
   if (promised?.term === term) {
     const fork = forkBefore(timelines, promised);
-    if (promised.astray || isUnknownTimeline(timelines, promised.timeline))
-      return { loss: 'possible', why: `its WAL ends at ${where(promised)}, which the group lacks` };
+    const why = `its WAL ends at ${where(promised)}, which the group lacks`;
+    if (promised.astray) return { loss: 'possible', why };
+    // A candidate that was given up may have begun that timeline.
+    const isOlder = promised.timeline < (timelines.at(-1)?.timeline ?? 1);
+    const lacked = { why, ...(isOlder && { forked: true as const }) };
+    if (isUnknownTimeline(timelines, promised.timeline)) return { loss: 'possible', ...lacked };
     // An election can leave a recorded timeline behind, if it has heard no member that is on it.
     // So only the primary's own history can clear the member. In a standby site, it reports none.
     const { primary, standbySite } = context.record;
     const history = context.report(primary ?? '')?.history ?? (standbySite ? timelines : null);
     if (fork === undefined && history === null) return null;
     if (fork === undefined && isUnknownTimeline(history!, promised.timeline))
-      return { loss, why: `its WAL ends at ${where(promised)}, which the group lacks` };
+      return { loss, ...lacked };
     return fork === undefined
       ? 'nothing'
       : {

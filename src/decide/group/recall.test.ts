@@ -147,6 +147,7 @@ describe('an old primary whose data are to be kept as `wal-lost`', () => {
     expect(scene.member('n2')).toMatchObject({ unheard: 'possible', goal: { kind: 'promise' } });
     scene.report('n1', { history }).decide();
     expect(scene.member('n2')).toMatchObject({ kept: { loss: 'possible' }, reinitMethod: 'copy' });
+    expect(scene.member('n2').former).toMatchObject({ forked: true });
   });
 
   it('does not vote with WAL of a timeline that the group does not know', () => {
