@@ -7,7 +7,7 @@ import { chainOf } from '../../backup/verify.ts';
 import type { Control } from '../../common/control.ts';
 import { formatTime } from '../../common/units.ts';
 import { PgorbitError } from '../../system/errors.ts';
-import { formatLsn } from '../../system/lsn.ts';
+import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import type { StoredBackup } from '../stored.ts';
 
 /** No other repository changes this refusal. */
@@ -48,7 +48,9 @@ export async function refuseReplaced(
   const message = `cluster ${info.cluster} was replaced by ${successors.map(describe).join('; and that by ')}. This restore lacks all that ${successors.map(({ cluster }) => cluster).join(' and ')} committed`;
   if (isChoice(target, successors[0]!)) return progress.warn(message);
   const { end } = await withExactEnd(system, info, await chainOf(system, info));
-  const choice = info.sharded === undefined ? formatLsn(end) : 'end';
+  // The archive may lack the first segment of the successor's timeline, in which the backup ends.
+  const isAfterBackup = info.sharded === undefined && end > parseLsn(info.stopLsn);
+  const choice = isAfterBackup ? formatLsn(end) : 'end';
   throw new Replaced('unsafe', message, {
     hint: `${howToRestore(successors)}\nto go on without those commits, name a target in the history of ${info.cluster}: \`--at ${choice}\` is its end`,
   });
