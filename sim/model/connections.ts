@@ -12,6 +12,7 @@ type Effects =
   | 'connectLogger'
   | 'makeLoggerSlot'
   | 'askLineage'
+  | 'isolateKept'
   | 'searchLosses'
   | 'leftInFiles'
   | 'ping'
@@ -23,6 +24,7 @@ export function connectionsOf(agent: ModelAgent): Pick<Machine, Effects> {
   return {
     connect: (target) => new ModelSql(agent, target),
     connectLogger: (control) => connectLogger(agent, control),
+    isolateKept: async () => null,
     // The simulated servers have no unlogged tables.
     searchLosses: async () => ({ found: [], files: {}, slots: [] }),
     leftInFiles: async () => ({ unlogged: [], slots: [] }),

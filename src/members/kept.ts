@@ -19,7 +19,7 @@ export async function keptProblems(
       code: 'wal-lost',
       level: kept.loss === 'likely' ? 'warning' : 'info',
       message: kept.message,
-      hint: `the member's former data are in ${folders.join(' and ')} on ${place.host}: recover from a copy of them what you need, then delete them`,
+      hint: `the member's former data are in ${folders.join(' and ')} on ${place.host}: recover from a copy of them what you need, as in docs/troubleshooting.md#reading-kept-data, then delete them`,
       since: before[0]?.since ?? new Date().toISOString(),
     },
   ];

@@ -21,6 +21,7 @@ import {
   suspendPostgres,
   type Postmaster,
 } from '../engine/postmaster.ts';
+import { isolateKept } from '../engine/isolate-kept.ts';
 import { leftInFilesTask, type LeftInFiles } from '../engine/left-in-files.ts';
 import { searchLosses, type Known } from '../engine/unlogged-contents.ts';
 import { findWatchdogs, startWatchdog } from '../engine/watchdog.ts';
@@ -310,6 +311,8 @@ export const MACHINE = {
     new LoggerClient(control, timeoutMs),
   makeLoggerSlot,
   askLineage,
+  isolateKept: async (account: Account, dataDir: string): Promise<null> =>
+    account.run(isolateKept, { dataDir: await reach(dataDir, account.user) }),
   searchLosses,
   leftInFiles: async (
     account: Account,

@@ -10,6 +10,7 @@ import '../engine/control.ts';
 import '../engine/data-directory.ts';
 import '../engine/disk-usage.ts';
 import '../engine/foreign/clean.ts';
+import '../engine/isolate-kept.ts';
 import '../engine/later-writes.ts';
 import '../engine/left-in-files.ts';
 import '../engine/pidfile.ts';

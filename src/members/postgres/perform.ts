@@ -2,6 +2,7 @@
  * Carries out one step. Every step can be repeated: if it is interrupted, the next round of the
  * member's loop recognizes what the step has left behind.
  */
+import { join } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { covers } from '../../decide/group/context.ts';
@@ -216,10 +217,16 @@ async function setAside(member: Member): Promise<void> {
       ? await member.data.walLink().catch(() => null)
       : null;
   const { kept } = orders.record;
-  const before = kept?.unlessRewound ? await storage.kept() : null;
+  const before = kept && (await storage.kept());
   await storage.setAside(kept);
   const folder = before && (await storage.kept()).find((one) => !before.includes(one));
-  if (kept && folder)
+  const { machine, account, log } = member.environment;
+  // On a network volume they are an image on the storage host.
+  if (folder && !place.isInImage)
+    await machine
+      .isolateKept(account, join(folder, 'data'))
+      .catch((err: unknown) => log.warn({ err }, 'the kept data could not be isolated'));
+  if (kept?.unlessRewound && folder)
     member.tell({
       level: 'error',
       kind: 'wal-lost',
