@@ -182,7 +182,13 @@ function switchover(context: Context, operation: Of<'switchover'>): boolean {
       logical_slots: strandedSlots(context.spec, from),
     };
     const refusal = acceptsLoss(operation) ? null : refusalOf(context.spec, losses, command);
-    if (refusal !== null) {
+    // One refusal has to name all that --accept-loss would give up.
+    const hasSearched =
+      from?.reached === 'checkpoint' ||
+      losses.unlogged_tables.length > 0 ||
+      mayLose(context.spec, 'unlogged_tables') ||
+      isFull(context, operation.from);
+    if (refusal !== null && hasSearched) {
       withhold(context, operation, refusal);
       return true;
     }

@@ -25,7 +25,6 @@ import { refuseForMaintenance } from './maintenance.ts';
 import { noNews, refuseUnknown } from './news.ts';
 import { acceptRestore } from './restore-request.ts';
 import { cannotHandOver, isFailoverDue } from './stall.ts';
-import { refusalOf, strandedSlots } from './switchover-losses.ts';
 import type { GroupRecord, OperateRequest, Operation } from '../../model/record.ts';
 import type { MemberProblem, PageCheck } from '../../model/report.ts';
 import type { RestoreAction } from '../../model/restore.ts';
@@ -268,21 +267,14 @@ function operationFor(
   }
 }
 
-/** Unlogged tables are not known yet: the primary looks for them when the switchover has begun. */
+/** Its losses are refused when the primary has looked for unlogged tables, so that all are named. */
 function plannedSwitchover(
   context: Context,
   { to: wanted, acceptLoss }: Extract<OperateRequest, { kind: 'switchover' }>,
   id: string,
 ): Operation {
-  const { spec } = context;
   const from = presentPrimary(context);
   const to = switchoverTarget(context, wanted);
-  const refusal = refusalOf(
-    spec,
-    { logical_slots: strandedSlots(spec, context.report(from)) },
-    `switchover ${to}`,
-  );
-  if (refusal !== null && !acceptLoss) throw refusal;
   return {
     id,
     kind: 'switchover',

@@ -1,5 +1,4 @@
 import { expect, it } from 'vitest';
-import { codeOf } from '../../system/testing/fixtures.ts';
 import { down, FULL, ROOMY, Scene } from './testing/build.ts';
 
 const SWITCHOVER = { kind: 'switchover', group: 'main', to: 'n2' } as const;
@@ -22,17 +21,26 @@ it('refuses a switchover that would empty an unlogged table', () => {
   });
 });
 
-it('refuses at once to strand a logical slot, unless that is accepted or the slot moves', () => {
+it('refuses to strand a logical slot, unless that is accepted or the slot moves', () => {
   const codeWith = (change: (scene: Scene) => unknown, acceptLoss = false): unknown => {
     const scene = new Scene().report('n1', PLAIN_SLOT);
     change(scene);
-    return codeOf(() => scene.ask({ ...SWITCHOVER, acceptLoss }));
+    scene.ask({ ...SWITCHOVER, acceptLoss });
+    return scene.report('n1', { reached: 'checkpoint' }).decide().results[0]?.error?.code ?? null;
   };
   expect(codeWith(() => {})).toBe('unsafe');
   expect(codeWith(({ spec }) => (spec.switchoverMayLose = ['unlogged_tables']))).toBe('unsafe');
   expect(codeWith(() => {}, true)).toBeNull();
   expect(codeWith(({ spec }) => (spec.switchoverMayLose = ['logical_slots']))).toBeNull();
   expect(codeWith(({ spec }) => (spec.isOnCeph = true))).toBeNull();
+});
+
+it('names the slots and the tables in one refusal', () => {
+  const scene = new Scene().report('n1', PLAIN_SLOT);
+  scene.ask(SWITCHOVER);
+  expect(scene.decide().results).toEqual([]);
+  const [result] = scene.report('n1', { unlogged: [CARTS] }).decide().results;
+  expect(result!.message).toMatch(/unlogged.*carts.*logical slots/);
 });
 
 it('with --accept-loss, waits a minute for the copy of a slot, and then goes on', () => {

@@ -28,7 +28,10 @@ export const acceptsLoss = (operation: Extract<Operation, { kind: 'switchover' }
   operation.acceptLoss === true || operation.losesSlots === true;
 
 /** The logical slots of the primary that no replica ever gets. */
-export const strandedSlots = (spec: GroupSpec, primary: MemberReport | null): string[] =>
+export const strandedSlots = (
+  spec: GroupSpec,
+  primary: Pick<MemberReport, 'logicalSlots'> | null,
+): string[] =>
   traitsOf(spec).movesImage
     ? []
     : (primary?.logicalSlots ?? []).flatMap(({ name, lasts }) => (lasts ? [] : name));

@@ -1,4 +1,5 @@
 /** Shortens the shutdown that follows, and finds the unlogged tables that a switchover would empty. */
+import { mayLose, strandedSlots } from '../../../decide/group/switchover-losses.ts';
 import { hasProxy } from '../../../engine/routed-rules.ts';
 import { prepareLook, searchLosses } from '../losses.ts';
 import { mayKeepWriting } from '../may-write.ts';
@@ -9,7 +10,9 @@ export async function checkpoint(member: Member, signal: AbortSignal): Promise<v
   const { spec, refusesLoss } = member.orders;
   // A switchover that will be refused is not worth a checkpoint.
   const early = refusesLoss ? await searchLosses(member) : null;
-  if (early?.found.length) return member.memory.noteCheckpoint(early);
+  const slots = mayLose(spec, 'logical_slots') ? [] : strandedSlots(spec, member.observation);
+  if (early !== null && early.found.length + slots.length > 0)
+    return member.memory.noteCheckpoint(early);
   await prepareLook(member, signal);
   if (hasProxy(spec) && member.observation?.inRecovery === false) {
     member.nowDoing('waiting for running statements');
