@@ -41,6 +41,7 @@ import {
   type Outcome,
   record,
 } from './apply.ts';
+import { awaitPrimaries } from './await-primaries.ts';
 import { Follower } from '../observe/follow.ts';
 import { withLock } from './lock.ts';
 import { isInForce, inForce, type Manifest } from './manifest.ts';
@@ -96,6 +97,8 @@ export async function applyManifest(
         control.progress.warn(
           `the agent of ${host} is not running: run \`pgorbit up\` on that machine, too`,
         );
+    if (document?.stopped === true && options.dryRun !== true)
+      await awaitPrimaries(control, status!, present.file?.remote.map(({ host }) => host) ?? []);
     const isOutdated =
       document !== null &&
       present.applied?.sha256 === sha256(manifest.text) &&
