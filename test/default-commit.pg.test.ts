@@ -1,11 +1,13 @@
 /** With a manifest that names only hosts and members, commits are given up only on a person's word. */
-import { rm } from 'node:fs/promises';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { serverChildren } from '../src/engine/children.ts';
 import { sendSignal } from '../src/system/proc.ts';
+import { command, TestPostgres } from '../src/wal/testing/postgres.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
-import { runProgram } from './support/program.ts';
+import { mustRun } from './support/program.ts';
 import { runAt } from './support/transfers.ts';
 
 const ROWS = "select string_agg(v, ' ') from t";
@@ -26,6 +28,27 @@ async function unreplicated(group: string, member: string, work: () => Promise<u
   await work();
   return () =>
     [pid!, ...senders.map((one) => one.pid)].forEach((one) => sendSignal(one, 'SIGKILL'));
+}
+
+/** Starts a server on a copy, without any setting of its own. Returns the rows and its workers. */
+async function readKept(folder: string): Promise<string> {
+  const server = await TestPostgres.create((await cluster.group()).major!);
+  onTestFinished(() => server.destroy());
+  await server.stop();
+  await rm(server.data, { recursive: true });
+  await mustRun('cp', ['-aL', join(folder, 'data'), server.data]);
+  await rm(join(server.data, 'postmaster.pid'), { force: true });
+  await writeFile(join(server.data, 'pg_hba.conf'), 'local all all trust');
+  const control = (...args: string[]) =>
+    command(join(server.bin, 'pg_ctl'), ['-D', server.data, '-l', `${server.dir}/kept`, ...args]);
+  await control('start', '-o', `-p ${server.port}`);
+  try {
+    const text = `select (${ROWS}) || ' ' || current_setting('max_worker_processes')`;
+    const uri = `postgresql://postgres@%2Ftmp:${server.port}/postgres`;
+    return (await runAt(uri, text))[0]![0] as string;
+  } finally {
+    await control('stop', '-m', 'immediate');
+  }
 }
 
 describe('a group with two voters', () => {
@@ -73,14 +96,17 @@ groups:
     await expect
       .poll(async () => (await cluster.events()).map(({ kind }) => kind))
       .toContain('failover-withheld');
-    await cluster.must('promote', 'n1', '--force');
+    expect(await cluster.cli('promote', 'n1', '--force')).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining('commits that n1 has not received are given up'),
+    });
     expect(await sql(ROWS)).toBe('crash');
 
     await cluster.must('up');
     await expect.poll(() => walLost('n2')).toBeDefined();
     const folder = /former data are in (\S+) on h2/.exec((await walLost('n2'))!.hint!)![1]!;
     expect((await cluster.group()).state).toBe('degraded');
-    expect((await runProgram('grep', ['-rq', 'only-here', folder])).code).toBe(0);
+    expect(await readKept(folder)).toBe('crash only-here 0');
     expect(await cluster.cli('scale', '--replicas', '0')).toMatchObject({
       code: 3,
       stderr: expect.stringContaining(folder),

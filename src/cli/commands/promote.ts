@@ -30,7 +30,7 @@ export const define: Define = (command) => {
     )
     .option(
       '--force',
-      'confirm that the old primary will be fenced and reinitialized as a replica; with --as, confirm that the old cluster is lost',
+      'confirm that the old primary will be fenced and reinitialized as a replica, and that commits which only it has are given up; with --as, confirm that the old cluster is lost',
     )
     .option(
       '--accept-loss',

@@ -5,6 +5,7 @@
  */
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
 import type { OperateRequest } from '../../model/record.ts';
+import { lossByForce } from '../../decide/cluster/losses.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { requireConsentKnown } from '../../common/change.ts';
 import { type Cluster, withCluster } from '../../common/client/cluster.ts';
@@ -68,10 +69,12 @@ export function promote(
   return operate(control, (groups) => {
     const { group, member } = chooseMember(groups, wanted);
     const old = group.primary ?? 'the old primary';
+    const loss = lossByForce(group, member);
+    if (force && loss !== null) control.progress.warn(loss);
     if (!force)
       throw new PgorbitError(
         'unsafe',
-        `promoting ${member.name} by hand fences ${old} permanently: it will be reinitialized as a replica`,
+        `promoting ${member.name} by hand fences ${old} permanently: it will be reinitialized as a replica${loss === null ? '' : `; ${loss}`}`,
         {
           hint: `if ${old} is dead: pgorbit promote ${wanted} --force${acceptLoss ? ' --accept-loss' : ''}; if it is still running: pgorbit switchover --to ${wanted}`,
         },

@@ -225,7 +225,9 @@ function without(wanted: readonly string[], { text, status }: Current): string {
       throw new PgorbitError(
         'remove-primary',
         `${member.name} is the primary of group ${group.name}: it can't be removed`,
-        { hint: `hand over first: \`pgorbit switchover\`, then \`pgorbit remove ${member.name}\`` },
+        {
+          hint: `hand over first: \`pgorbit switchover\`, or \`pgorbit promote REPLICA --force\` if its machine is lost; then \`pgorbit remove ${member.name}\``,
+        },
       );
   }
   return status.groups.reduce((edited, group) => {

@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest';
 import { loadManifest } from '../../manifest/load.ts';
+import type { GroupStatus, MemberStatus } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
-import { lossesOf } from './losses.ts';
+import { lossByForce, lossesOf } from './losses.ts';
 
 function specOf(keys: string, members = 'n1: primary, n2: replica, n3: replica'): ClusterSpec {
   const text = `{ cluster: shop, hosts: { h1: 127.0.0.1 }, groups: { main: { storage: local, members: { ${members} }, ${keys} } } }`;
@@ -46,4 +47,17 @@ test('a standby is a loss unless the request names it, and a replica is none', (
     'this deletes the standby s1 of group main, with its data',
   ]);
   expect(lossesOf(before, after, { kind: 'remove', members: ['n2', 's1'] })).toEqual([]);
+});
+
+test('a forced promotion without a quorum names its loss, and an archive that is ahead', () => {
+  const n2 = { name: 'n2', timeline: 1, lsn: '0/100' } as MemberStatus;
+  const lossWith = (commit: string, state: string, lsn: string) => {
+    const [members, archive] = [[{ name: 'n1', state }], { to: '/a', timeline: 1, lsn }];
+    const group = { storage: 'local', commit, primary: 'n1', members, archive };
+    return lossByForce(group as GroupStatus, n2);
+  };
+  expect(lossWith('async', 'unknown', '0/100')).toMatch(/are given up$/);
+  expect(lossWith('async', 'unknown', '0/900')).toContain('/a has WAL up to 0/900');
+  expect(lossWith('async', 'running', '0/900')).toBeNull();
+  expect(lossWith('quorum', 'unknown', '0/900')).toBeNull();
 });

@@ -1,10 +1,11 @@
-/** What a change of the manifest gives up, and so needs a person's yes for. Pure. */
+/** What a change of the manifest or a forced promotion gives up, and so needs a person's yes for. Pure. */
 import { acceptsLostCommits } from '../../model/commit.ts';
 import { repositoriesOf, repositoryAt } from '../../contract/repositories.ts';
 import { fullSchedule } from '../../manifest/schedule.ts';
-import type { ClusterEdit } from '../../model/api.ts';
+import type { ClusterEdit, GroupStatus, MemberStatus } from '../../model/api.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
+import { parseLsn } from '../../system/lsn.ts';
 
 /**
  * One sentence for each loss. A datanode that is removed loses nothing, since its rows move.
@@ -63,4 +64,21 @@ export function refuseLosses(losses: readonly string[]): void {
       `nothing was changed, because this was not confirmed: ${losses.join('; ')}`,
       { hint: 'confirm it with --yes, or with "yes": true in POST /v1/change' },
     );
+}
+
+/** What the forced promotion of a member may give up; null if the group loses no commit by it. */
+export function lossByForce(
+  group: GroupStatus,
+  { name, timeline, lsn }: MemberStatus,
+): string | null {
+  const works = group.members.some((one) => one.name === group.primary && one.state === 'running');
+  if (group.storage !== 'local' || group.commit === 'quorum' || works) return null;
+  const lost = `acknowledged commits that ${name} has not received are given up`;
+  const ahead = repositoriesOf(group).find(
+    ({ archive }) =>
+      archive.timeline === timeline && parseLsn(archive.lsn ?? '0/0') > parseLsn(lsn ?? '0/0'),
+  )?.archive;
+  return ahead === undefined
+    ? lost
+    : `${lost}; ${name} is at ${lsn}, and ${ahead.to} has WAL up to ${ahead.lsn}, which \`pgorbit restore --as NAME --at ${ahead.lsn} --timeline ${timeline}\` replays`;
 }

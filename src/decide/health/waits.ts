@@ -1,4 +1,5 @@
 /** Says what a member waits for that runs, but does not stream. Pure. */
+import { orStartAfresh } from '../../model/repair.ts';
 import { lsnNumber } from '../group/context.ts';
 import { copyRefusal, evidenceAgainst, type GroupView } from '../group/repair.ts';
 
@@ -8,7 +9,8 @@ const MB = 1024 * 1024;
 export function waitOf(group: GroupView, name: string): string | null {
   const report = group.reportOf(name);
   if (report?.pid == null) return null;
-  if (report.disk?.full === true) return 'it keeps its data, and waits for space on its disk';
+  if (report.disk?.full === true)
+    return `it keeps its data, and waits for space on its disk; free some, ${orStartAfresh(name)}`;
   if (report.server?.replayPaused === true)
     return 'it keeps its data, and connects when its replay is resumed';
   const evidence = evidenceAgainst(group, name);
