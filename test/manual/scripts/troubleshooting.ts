@@ -133,6 +133,11 @@ export const sitting: Sitting = {
           omit: /^\+ /,
           after: `eventually "query 'delete from orders where id = 0'"`,
         },
+
+        ...['cp -aL', 'rm -f standby.signal', 'pg_ctl -D', 'psql -h'].map((at) => ({
+          at,
+          skip: 'A quorum group keeps no data. test/default-commit.pg.test.ts reads kept ones.',
+        })),
       ],
     },
   ],
