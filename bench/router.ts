@@ -37,7 +37,10 @@ const PEERS: Record<string, (primary: TestPostgres) => Promise<Load[]>> = {
   // This one restarts the primary, so it comes before any other proxy is connected.
   async pgpool2(primary) {
     const all = [primary, ...(await replicasOf(primary, 2))];
-    const contenders = [await router('router', all, {}, 'split'), await pgpool(all)];
+    const contenders = [
+      await router('router', all, { isSplitGlobal: true }, 'split'),
+      await pgpool(all),
+    ];
     return [['split, two replicas', SIMPLE, contenders]];
   },
   async pgbouncer(primary) {

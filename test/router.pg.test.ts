@@ -198,7 +198,9 @@ test('a long statement blocks no other client during a switchover, and is aborte
 
 for (const consistency of ['session', 'global'])
   test(`no read on the split endpoint is stale during failovers, with ${consistency} consistency`, async () => {
-    await cluster.up(manifest.replace('router: {', `router: { consistency: ${consistency},`));
+    // `global` is the default, which the stored spec does not tell from `session`.
+    const written = consistency === 'global' ? '' : `consistency: ${consistency},`;
+    await cluster.up(manifest.replace('router: {', `router: { ${written}`));
     const admin = await cluster.uri('--db', 'pgorbit');
     const settings = async (): Promise<unknown[]> => {
       const client = new Client({ connectionString: admin });

@@ -2,6 +2,7 @@
 import { lacking, requireRelease } from '../contract/release.ts';
 import { asNewCluster, compareSpecs, keepChoices } from '../decide/cluster/compare.ts';
 import { editCluster, readSpec, settledSpec } from '../decide/cluster/edit.ts';
+import { withShownConsistency } from '../decide/cluster/consistency.ts';
 import { keepPoolModes } from '../decide/cluster/pgbouncer.ts';
 import { withAgentPorts } from '../decide/cluster/ports.ts';
 import { diffSpecs } from '../manifest/diff.ts';
@@ -56,7 +57,11 @@ export function wantedBy(
   const changes =
     before !== null && edit?.kind === 'replace-host'
       ? changesOfMachine(before, spec, edit.name)
-      : compareSpecs(before, spec, status);
+      : compareSpecs(
+          before && withShownConsistency(before, document!.manifest),
+          withShownConsistency(spec, manifest),
+          status,
+        );
   if (request.spec === undefined) refuseImages(before, spec);
   const keys = changes.flatMap(({ needs, field }) =>
     field === 'workers' ||

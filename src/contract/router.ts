@@ -59,6 +59,8 @@ const config = object({
   waitMs: number,
   maxLagMs: number,
   consistency: oneOf('session', 'global', 'eventual'),
+  /** Set if the manifest names no consistency: `split` then has `global`, except on a standby site. */
+  isSplitGlobal: flag,
   /** Null if clients can't use TLS. */
   tls: nullable(keyPair),
   /** The files of the user's own certificate, and the contents that the agent has last accepted. */

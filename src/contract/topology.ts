@@ -61,6 +61,8 @@ const group = object({
    *   standby site.
    */
   writes: oneOf('open', 'paused', 'closed'),
+  /** Present on the standby site. */
+  isStandbySite: flag,
   /** The member that accepts writes, or did until they were paused; null if there is none. */
   primary: textOrNull,
   /** The member that is about to become the primary, as soon as it is known; otherwise null. */

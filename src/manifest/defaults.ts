@@ -50,6 +50,7 @@ export const ROUTER: Required<
 > = {
   hosts: null,
   ports: { rw: null, ro: null, split: null },
+  // That of `ro` and of coordinators. For `split`, see decide/cluster/consistency.ts.
   consistency: 'session',
   workers: 1,
   connections: 50,

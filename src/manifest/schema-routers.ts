@@ -93,7 +93,7 @@ export const Router = shortOrMapping(z.boolean({ error: routerForm }), routerFor
   consistency: z
     .enum(['session', 'global', 'eventual'], { error: 'a kind of consistency' })
     .describe(
-      `What reads on replicas see through \`split\`. session: the session's own writes. global: every commit that was acknowledged to anybody before. eventual: some earlier state. Default ${ROUTER.consistency}.`,
+      "What reads on replicas see. global: every commit that was acknowledged to anybody before. session: the session's own writes. eventual: some earlier state. Without this key, `split` has global, and `ro` may lag.",
     )
     .optional(),
   workers: count(

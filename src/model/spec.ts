@@ -233,7 +233,7 @@ const routerSettings = object({
   hosts: nullable(texts),
   /** The ports, which are the same on all hosts; null: not chosen yet. */
   ports: routerPorts,
-  /** Which commits a read through the `split` endpoint is guaranteed to see on a replica. */
+  /** Which commits a read on a replica is guaranteed to see, unless hasDefaultConsistency(). */
   consistency: oneOf('session', 'global', 'eventual'),
   /** The number of worker processes per router. */
   workers: optional(number),

@@ -214,7 +214,8 @@ export class Router {
 
 /** The commands of the database `pgorbit` act on all workers. */
 function administeredBy(supervisor: Channel<SupervisorCalls>, config: StoredConfig): Administered {
-  const { workers, connections, clients, consistency, waitMs, maxLagMs, version } = config;
+  const { workers, connections, clients, waitMs, maxLagMs, version } = config;
+  const consistency = config.isSplitGlobal ? 'global' : config.consistency;
   const settings = { workers, connections, clients, consistency, waitMs, maxLagMs };
   return {
     tables: tablesOf({
@@ -282,6 +283,7 @@ export function serversOf(group: GroupTopology): Topology {
       .map(addressOf),
     inZone: members.filter(({ isInZone }) => isInZone).map(({ name }) => name),
     isClosed: writes === 'closed',
+    isStandbySite: group.isStandbySite,
     restores,
     isUpgrading,
     obstacle,

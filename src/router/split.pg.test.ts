@@ -10,6 +10,8 @@ import type { Run } from './sql/stored-code.ts';
 import { failure, TestRouter, value } from './testing/test-router.ts';
 import { serverForRouter } from './testing/test-server.ts';
 
+const BEGIN_READING = 'begin isolation level repeatable read, read only';
+
 describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (version) => {
   let primary: TestPostgres;
   let replica: TestPostgres;
@@ -70,7 +72,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
       `select ${where} from generate_series(1, ${rows}) a, generate_series(1, ${rows}) b order by a + b limit 1`;
     await settled(client, read(1));
     const running = failure(client.query(read(100_000)));
-    const terminate = `select count(pg_terminate_backend(pid)) from pg_stat_activity where usename = 'ann' and state = 'active'`;
+    const terminate = `select count(pg_terminate_backend(pid)) from pg_stat_activity where state = 'active' and usename = 'ann' and query like '%100000%'`;
     await expect.poll(() => replica.value(terminate)).toBe('1');
     expect(await running).toBe('57014');
     expect(await value(client, read(1))).toBe(onReplica());
@@ -185,7 +187,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
   });
 
   it('lets a session read its own writes even while replay is paused, unless consistency is eventual', async () => {
-    const client = await connect();
+    const client = await connect({ consistency: 'session' });
     const count = 'select count(*)::int from t';
     await settled(client, `select ${where} from t right join (select 1) one on true`);
     let rows = (await value(client, count)) as number;
@@ -206,22 +208,111 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     await replica.value('select pg_wal_replay_resume()');
   });
 
-  it('runs a read-only transaction on a replica, and any other transaction on the primary', async () => {
-    const client = await connect();
-    await settled(client, `select ${where}`);
-    await client.query('begin');
-    expect(await value(client, `select ${where}`)).toBe(onPrimary());
-    await client.query('commit; ');
-    // The replica must first have what that transaction may have seen.
-    await settled(client, `select ${where}`);
-    await client.query('begin read only');
-    expect(await value(client, `select ${where}`)).toBe(onReplica());
-    expect(await failure(client.query('insert into t values (1)'))).toBe('25006');
-    await client.query('rollback');
-    await client.query("set work_mem = '777kB'");
-    await settled(client, `select ${where}`);
-    expect(await value(client, "select current_setting('work_mem')")).toBe('777kB');
+  describe('while the replica lacks a commit of another connection', () => {
+    const read = `select ${where} as port, max(n) as n from latest`;
+    const seenBy = async (client: Client): Promise<unknown> => (await client.query(read)).rows[0];
+    const fresh = () => ({ port: onPrimary(), n: 1 });
+    const stale = () => ({ port: onReplica(), n: 0 });
+    const reader = async (options: Parameters<typeof connect>[0] = {}): Promise<Client> => {
+      const client = await connect(options);
+      await expect.poll(() => seenBy(client)).toEqual(stale());
+      return client;
+    };
+    /** The commit is asynchronous, so its WAL may not even be written. */
+    const commit = async (): Promise<void> => {
+      await replica.value('select pg_wal_replay_pause()');
+      await replica.until('select pg_get_wal_replay_pause_state()', 'paused');
+      await primary.value(
+        "with w as (update latest set n = 1) select set_config('synchronous_commit', 'off', true)",
+      );
+    };
+    beforeAll(async () => {
+      await primary.value('create table latest as select 0 as n');
+      await primary.value('grant select on latest to ann');
+      await replica.until(
+        "select has_table_privilege('ann', to_regclass('latest'), 'select')::text",
+        'true',
+      );
+    });
+    afterEach(async () => {
+      await replica.value('select pg_wal_replay_resume()');
+      await primary.value('update latest set n = 0');
+    });
+
+    it('shows it by default, but not on `ro`, with `session`, or on a standby site', async () => {
+      const [split, ro, global, session, site] = [
+        await reader(),
+        await reader({ endpoint: 'read' }),
+        await reader({ endpoint: 'read', consistency: 'global' }),
+        await reader({ consistency: 'session' }),
+        await reader(),
+      ];
+      const standbySite = { ...topology, primary: null, isClosed: true, isStandbySite: true };
+      routers.at(-1)!.servers.use(standbySite);
+      await commit();
+      for (const client of [split, global]) expect(await seenBy(client)).toEqual(fresh());
+      for (const client of [ro, session, site]) expect(await seenBy(client)).toEqual(stale());
+    });
+
+    it('shows it to the next statement of a READ COMMITTED transaction', async () => {
+      const client = await reader();
+      await client.query('begin read only');
+      expect(await seenBy(client)).toMatchObject({ n: 0 });
+      await commit();
+      expect(await seenBy(client)).toEqual(fresh());
+    });
+
+    it('shows it to a snapshot that is taken after BEGIN, or after the end of a transaction', async () => {
+      const clients = [await reader(), await reader(), await reader()] as const;
+      const [begun, chained, joined] = clients;
+      for (const client of clients) await client.query(BEGIN_READING);
+      for (const client of [chained, joined]) expect(await seenBy(client)).toEqual(stale());
+      await commit();
+      expect(await seenBy(begun)).toEqual(fresh());
+      expect(await seenBy(chained)).toEqual(stale());
+      await chained.query('commit and chain');
+      expect(await seenBy(chained)).toEqual(fresh());
+      expect(await value(chained, 'show transaction_isolation')).toBe('repeatable read');
+      expect(await value(chained, 'show transaction_read_only')).toBe('on');
+      expect(await failure(joined.query(`select 1; commit; ${read}`))).toBe('25006');
+    });
+
+    it('lets a read wait or fail while the primary is away', async () => {
+      const client = await reader();
+      const router = routers[0]!;
+      await commit();
+      for (const isClosed of [true, false]) {
+        router.servers.use({ ...topology, primary: null, isClosed });
+        await router.impatiently(async () => expect(await failure(seenBy(client))).toBe('57P03'));
+      }
+      const waiting = seenBy(client);
+      router.servers.use(topology);
+      expect(await waiting).toEqual(fresh());
+    });
   });
+
+  it.each([
+    [{}, BEGIN_READING],
+    [{ consistency: 'session' }, 'begin read only'],
+  ] as const)(
+    'runs a read-only transaction on a replica, and any other on the primary (%o)',
+    async (options, begin) => {
+      const client = await connect(options);
+      await settled(client, `select ${where}`);
+      await client.query('begin');
+      expect(await value(client, `select ${where}`)).toBe(onPrimary());
+      await client.query('commit; ');
+      // The replica must first have what that transaction may have seen.
+      await settled(client, `select ${where}`);
+      await client.query(begin);
+      expect(await value(client, `select ${where}`)).toBe(onReplica());
+      expect(await failure(client.query('insert into t values (1)'))).toBe('25006');
+      await client.query('rollback');
+      await client.query("set work_mem = '777kB'");
+      await settled(client, `select ${where}`);
+      expect(await value(client, "select current_setting('work_mem')")).toBe('777kB');
+    },
+  );
 
   it('looks like a writable server, on which a new database and table exist at once', async () => {
     const client = await connect();
@@ -246,7 +337,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
       };
       for (let i = 0; i < 5; i += 1) {
         const other = await routers[0]!.connect();
-        if (i % 2 === 0) await other.query('begin read only');
+        if (i % 2 === 0) await other.query(BEGIN_READING);
         expect((await other.query(read)).rows).toMatchObject([{ current_setting: onPrimary() }]);
         await other.end();
       }
@@ -288,7 +379,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
   ])('answers %s in a transaction on a replica with %s, and then writes', async (text, code) => {
     const client = await connect();
     await settled(client, `select ${where}`);
-    await client.query('begin read only');
+    await client.query(BEGIN_READING);
     expect(await value(client, `select ${where}`)).toBe(onReplica());
     expect(await failure(client.query(text, text.includes('$1') ? [1] : undefined))).toBe(code);
     expect(await failure(client.query('select 1'))).toBe(code && '25P02');
@@ -298,7 +389,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
   it('does not show the replica to a statement behind the end of its transaction', async () => {
     const client = await connect();
     await settled(client, `select ${where}`);
-    await client.query('begin read only');
+    await client.query(BEGIN_READING);
     expect(await value(client, `select ${where}`)).toBe(onReplica());
     expect(await failure(client.query('select 1; commit; show transaction_read_only'))).toBe(
       '25006',
@@ -386,7 +477,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     async (endpoint) => {
       const client = await connect({ endpoint });
       await settled(client, `select ${where}`);
-      await client.query('begin read only');
+      await client.query(BEGIN_READING);
       expect(await value(client, `select ${where}`)).toBe(onReplica());
       await replica.value(
         `select count(pg_terminate_backend(pid, 10000)) from pg_stat_activity where usename = 'ann'`,
@@ -409,9 +500,7 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
       parameters: { database: 'postgres' },
       timeoutMs: 10_000,
     });
-    client.write(
-      Buffer.concat(['begin read only', 'commit', 'insert into t values (1)'].map(query)),
-    );
+    client.write(Buffer.concat([BEGIN_READING, 'commit', 'insert into t values (1)'].map(query)));
     let answers = '';
     while (answers.length < 6) answers += (await client.next()).type.replace('S', '');
     client.destroy();

@@ -7,7 +7,7 @@ import { RouterSessions } from './session/sessions.ts';
 import { runWorker } from './worker-process.ts';
 
 await runWorker(({ config, feed, connections }, supervisor, life) => {
-  const { group, waitMs, maxLagMs, consistency } = config;
+  const { group, waitMs, maxLagMs, consistency, isSplitGlobal } = config;
   const probe = openProbe(config);
   const servers = new Servers({ connections, waitMs, maxLagMs, unusedMs: UNUSED_MS, probe });
   return {
@@ -18,6 +18,7 @@ await runWorker(({ config, feed, connections }, supervisor, life) => {
         servers,
         endpoint,
         consistency,
+        isSplitGlobal,
         cancelOwn: (own) => supervisor.call('cancelOwn', own),
         carryOut: (statement, user, keys) =>
           requestOperation(

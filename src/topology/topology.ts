@@ -81,6 +81,7 @@ function groupOf(
     name: record.group,
     term: (newer ?? record).term,
     writes: stopped || record.standbySite === true ? 'closed' : writes,
+    ...(record.standbySite === true && { isStandbySite: true }),
     primary,
     next: newer === null ? nextOf(record) : null,
     ...(restores !== undefined && { restores }),

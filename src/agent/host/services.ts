@@ -262,8 +262,9 @@ export const servicesOf = (
         // A router has the id of its group, and starts only when that group has a record.
         plannedProxies(group).flatMap(({ id }) => (id === group.name ? [] : id)),
       ),
-    orders: (id, { cluster: { spec, stopped }, secrets }) =>
+    orders: (id, { cluster: { manifest, spec, stopped }, secrets }) =>
       proxyConfig({
+        manifest,
         spec,
         stopped,
         isStandbySite: view.groups.get(parseProxyId(id).group)?.record.standbySite === true,

@@ -1,4 +1,5 @@
 import { PgorbitError } from '../../system/errors.ts';
+import { hasDefaultConsistency } from '../../decide/cluster/consistency.ts';
 import { changeSettings } from '../../control/change/members.ts';
 import type { Define } from '../command.ts';
 import { confirmChange } from '../confirm.ts';
@@ -57,7 +58,7 @@ export const define: Define = (command) => {
 
 /** Prints the settings of the manifest in force. */
 async function list(context: Context, wanted: string | undefined): Promise<void> {
-  const [{ spec }, status] = await withClusterToRead(context, async (cluster) => {
+  const [{ spec, manifest }, status] = await withClusterToRead(context, async (cluster) => {
     const document = await cluster.document();
     const derives = Object.values(document.spec.groups).some(({ memory }) => memory !== undefined);
     // Without `memory`, only a small disk has derived settings, and the list can do without them.
@@ -68,7 +69,7 @@ async function list(context: Context, wanted: string | undefined): Promise<void>
     .filter(({ name }) => name === (wanted ?? name))
     .map((group) => ({
       name: group.name,
-      settings: settingsOf(group),
+      settings: settingsOf(group, manifest),
       ...((group.memory !== undefined || derivedIn(status, group.name).length > 0) && {
         derived: derivedIn(status, group.name),
       }),
@@ -117,11 +118,13 @@ function derivedIn(status: StatusDocument | null, group: string): Derived[] {
   return [...found.values()].sort((a, b) => a.name.localeCompare(b.name, 'en'));
 }
 
-const settingsOf = (group: GroupSpec): Record<string, string> =>
+const settingsOf = (group: GroupSpec, manifest: string): Record<string, string> =>
   Object.fromEntries(
     Object.entries({
       ...group.settings,
-      ...(group.router && { consistency: group.router.consistency }),
+      ...(group.router && {
+        consistency: hasDefaultConsistency(manifest, group) ? 'global' : group.router.consistency,
+      }),
       ...(group.memory !== undefined && { memory: memoryText(group) }),
       ...(group.heldWorkers && { workers: 'held' }),
       ...(group.logs && logFields(group.logs)),

@@ -8,6 +8,7 @@ import { compareSpecs, keepChoices } from '../../decide/cluster/compare.ts';
 import type { Manifest } from '../change/manifest.ts';
 import { type Present, specInForce } from '../change/present.ts';
 import { planAgents, remoteHosts } from './agents.ts';
+import { withShownConsistency } from '../../decide/cluster/consistency.ts';
 import { keepPoolModes } from '../../decide/cluster/pgbouncer.ts';
 import { withAgentPorts } from '../../decide/cluster/ports.ts';
 
@@ -55,7 +56,13 @@ export function planChange({ present, manifest, invited, isOwn }: PlanInput): Pl
       ? manifest.spec
       : keepChoices(before, keepPoolModes(before, manifest.spec, manifest.text), agents, status);
   planAgents(file, before, spec, remote);
-  const changes = compareSpecs(before, spec, status);
+  // While no agent answers, the text in force is not known.
+  const textBefore = present.document?.manifest ?? manifest.text;
+  const changes = compareSpecs(
+    before && withShownConsistency(before, textBefore),
+    withShownConsistency(spec, manifest.text),
+    status,
+  );
   return {
     present,
     manifest: { ...manifest, spec },

@@ -2,6 +2,7 @@ import { expect, it, describe } from 'vitest';
 import { PgorbitError } from '../../system/errors.ts';
 import type { ClusterDocument } from '../../model/api.ts';
 import { alignRoles, refuseRemovedPrimary } from './compare.ts';
+import { withShownConsistency } from './consistency.ts';
 import { editCluster, settledSpec, withoutMembers } from './edit.ts';
 import {
   clusterSpec,
@@ -100,6 +101,17 @@ groups:
         router: { consistency: 'eventual' },
       });
     }
+  });
+
+  it.each([
+    ['true', 'default'],
+    ['{ workers: 2 }', 'default'],
+    ['{ consistency: session }', 'session'],
+    ['{ consistency: global }', 'global'],
+  ])('tells from the text that `router: %s` has the consistency %s', (router, shown) => {
+    const written = current.text.replace(/^( +)members:/m, `$1router: ${router}\n$&`);
+    const { groups } = withShownConsistency(settledSpec(document, written), written);
+    expect(groups['main']!.router!.consistency).toBe(shown);
   });
 
   it('never removes the primary', () => {

@@ -1,6 +1,7 @@
 /** The configuration of a group's proxy on one host, from the cluster's documents. Pure. */
 import { parseProxyId, plannedProxies, type Proxy } from '../../contract/proxies.ts';
 import type { PgBouncerConfig, ProxyConfig, WaysConfig } from '../../contract/router.ts';
+import { hasDefaultConsistency } from '../../decide/cluster/consistency.ts';
 import {
   nodeCertificate,
   relayKey,
@@ -28,6 +29,8 @@ import { groupsBehind, routedRules, takeCertificate } from '../../engine/routed-
 import { relaysOf } from '../../manifest/access.ts';
 
 export interface RouterInput {
+  /** The text of `spec`. */
+  manifest: string;
   spec: ClusterSpec;
   /** True if the cluster is stopped: then no router runs. */
   stopped: boolean;
@@ -90,6 +93,7 @@ export function proxyConfig(input: RouterInput): ProxyConfig | null {
     waitMs,
     maxLagMs,
     consistency,
+    ...(hasDefaultConsistency(input.manifest, group) && { isSplitGlobal: true }),
     ...(certificate && { certificate }),
     ...(limits && { limits }),
     ...(idleMs !== undefined && { idleMs }),

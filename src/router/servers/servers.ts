@@ -53,6 +53,7 @@ export interface Topology {
   /** Set if no primary is expected, as on a standby site. */
   isClosed?: boolean;
   /** As in GroupTopology. */
+  isStandbySite?: boolean | undefined;
   restores?: number | undefined;
   isUpgrading?: boolean | undefined;
   /** Set while the link from this host to the primary's is known to be broken. */
@@ -168,6 +169,7 @@ export class Servers {
   builtIn: ReadonlySet<string> = new Set();
   /** As in Topology. */
   isLinkCut = false;
+  isStandbySite = false;
   obstacle: string | undefined;
   readonly #options: ServersOptions;
   readonly #servers = new Map<string, Server>();
@@ -304,6 +306,7 @@ export class Servers {
     const { primary, replicas, isClosed = false, restores = 0, isUpgrading = false } = topology;
     const before = this.#primary;
     this.isLinkCut = topology.isLinkCut === true;
+    this.isStandbySite = topology.isStandbySite === true;
     this.#isClosed = isClosed;
     this.#isUpgrading = isUpgrading;
     this.obstacle = topology.obstacle;

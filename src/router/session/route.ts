@@ -16,6 +16,7 @@ import type { Step } from './transaction.ts';
 /** For how long a session reads on the primary after a replica has failed one of its reads. */
 const AVOID_MS = 1_000;
 const NO_MODES: readonly string[] = [];
+const ONE_SNAPSHOT = 'isolation level repeatable read';
 
 export class Route {
   /** The statement that ends the transaction on the server that the session leaves. */
@@ -47,7 +48,12 @@ export class Route {
 
   /** The statement with which the transaction begins on another server. */
   get beginning(): string {
-    return `begin ${this.modes?.join(', ') ?? 'read only'}`;
+    const modes = this.modes ?? (this.#isGlobal ? [ONE_SNAPSHOT, 'read only'] : ['read only']);
+    return `begin ${modes.join(', ')}`;
+  }
+
+  get #isGlobal(): boolean {
+    return this.#backends.consistency === 'global';
   }
 
   /** Whether the session is on a replica, and its client takes that for the primary. */
@@ -89,7 +95,7 @@ export class Route {
     if (!isSplit && status === 'T') return true;
     if (backend.retired) return false;
     if (this.#need === 'write') return !backend.isReplica;
-    return backend.isReplica && this.#backends.consistency !== 'global';
+    return backend.isReplica && !this.#isGlobal;
   }
 
   /** Whether the request ends the replica's transaction, and goes on with something else. */
@@ -97,6 +103,8 @@ export class Route {
     const [first, second] = statements.flatMap(({ steps }) => steps);
     // The modes of a failed transaction are not passed on, so the next one may write.
     if (status === 'E' && first?.endsWith('-chain') === true) return true;
+    // The next transaction has to see what the replica may lack.
+    if (this.#isGlobal && first?.endsWith('-chain') === true) return true;
     if (second === undefined || !isEnd(first)) return false;
     this.leaveBy = status === 'T' ? first : 'rollback';
     return true;
@@ -123,7 +131,7 @@ export class Route {
       if (traits.modes !== null) {
         isBlock ||= steps[0] === 'begin';
         modes = [...modes, ...traits.modes];
-        if (!isBlock || !suitsReplica(modes)) return false;
+        if (!isBlock || !suitsReplica(modes, this.#isGlobal)) return false;
       } else if (!readOnly.mayRunOnReplica(traits)) {
         const ends = steps.length === 1 && isEnd(steps[0]);
         const isLast = ends && i === statements.length - 1;
@@ -172,9 +180,9 @@ export class Route {
     const backends = this.#backends;
     const { readOnly } = backends;
     if (traits.needsPrimary) return true;
-    // Outside the transaction, only what provably reads may run on the replica.
+    // Outside the transaction, only what provably reads may run on the replica, and it may be stale.
     const isOutside = this.#hasEnded || traits.steps.slice(0, -1).some(isEnd);
-    if (isOutside) return !readOnly.mayRunOnReplica(traits);
+    if (isOutside) return this.#isGlobal || !readOnly.mayRunOnReplica(traits);
     if (readOnly.mayRunOnReplica(traits) || !namesAnything(traits)) return false;
     // The replica's connections may all belong to transactions that wait here.
     const run = backends.borrow(backends.expectsPrimary() ? 'write' : 'read');
@@ -218,7 +226,13 @@ export class Route {
 const isEnd = (step: Step | undefined): step is 'commit' | 'rollback' =>
   step === 'commit' || step === 'rollback';
 
-/** A replica refuses the isolation level SERIALIZABLE. Of each kind of mode, the last one counts. */
-const suitsReplica = (modes: readonly string[]): boolean =>
-  modes.findLast((mode) => mode.startsWith('read ')) === 'read only' &&
-  modes.findLast((mode) => mode.startsWith('isolation ')) !== 'isolation level serializable';
+/**
+ * A replica refuses the isolation level SERIALIZABLE. With READ COMMITTED, each statement has to see
+ * the latest commits, but the transaction can't leave a replica that falls behind. Of each kind of
+ * mode, the last one counts.
+ */
+function suitsReplica(modes: readonly string[], isGlobal: boolean): boolean {
+  if (modes.findLast((mode) => mode.startsWith('read ')) !== 'read only') return false;
+  const isolation = modes.findLast((mode) => mode.startsWith('isolation '));
+  return isGlobal ? isolation === ONE_SNAPSHOT : isolation !== 'isolation level serializable';
+}

@@ -15,6 +15,8 @@ export interface RouterSessionsOptions {
   servers: Servers;
   endpoint: Endpoint;
   consistency: Consistency;
+  /** As in the router's configuration. */
+  isSplitGlobal?: boolean | undefined;
   /** Signals a session of any worker. */
   cancelOwn(own: OwnProcess): Promise<boolean>;
   /** Executes ALTER SYSTEM DMA on behalf of an authenticated user. */
@@ -57,6 +59,7 @@ export class RouterSessions implements Sessions {
 
   #backendsFor(login: ClientLogin): Backends {
     const { servers, endpoint, consistency, carryOut, cancelOwn } = this.#options;
+    const isGlobal = endpoint === 'split' && this.#options.isSplitGlobal === true;
     const { user, keys } = login;
     let readOnly = this.#readOnly.get(login.key);
     if (readOnly === undefined) {
@@ -66,7 +69,10 @@ export class RouterSessions implements Sessions {
     }
     return {
       endpoint,
-      consistency,
+      get consistency() {
+        // A standby site has no primary that could be asked, and acknowledges no commit.
+        return isGlobal && !servers.isStandbySite ? 'global' : consistency;
+      },
       readOnly,
       acquire: (options) => servers.acquire(login, options),
       rests: (backend) => servers.rests(backend),

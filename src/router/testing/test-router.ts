@@ -56,6 +56,7 @@ export class TestRouter {
         servers: this.servers,
         endpoint: 'write',
         consistency: 'session',
+        isSplitGlobal: options.consistency === undefined,
         cancelOwn: (own) => cancelKeys.cancelOwn(own),
         ...options,
       }),
