@@ -183,7 +183,7 @@ export async function beginIsolated(
   if (!transaction.awaitsSnapshot) return;
   const { map } = database.tables;
   try {
-    await takeIsolated(context, nodes);
+    await transaction.uncounted(() => takeIsolated(context, nodes));
   } catch (error) {
     // Some nodes may have a snapshot now, and ROLLBACK TO would keep it.
     transaction.dropSavepoints();

@@ -18,6 +18,7 @@ import type { Commits, Progress, Reader } from './commits.ts';
 import { commitDecision, gidOf, type Decisions } from './decisions.ts';
 import { Draws } from './draws.ts';
 import { publishMoves, type Move } from './moves.ts';
+import { refuseTablesOnGtm, secondNode } from './serializable.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import type { OutputStyle } from '../execute/exact-text.ts';
 import type { Connections, Nodes } from '../session/connections.ts';
@@ -37,6 +38,7 @@ const ANY_KEYS: Reader['keys'] = () => null;
 /** A transaction that has written more keys than this counts as having written any. */
 const KEPT_KEYS = 100;
 const ISOLATED = /(?:repeatable|serializable)(?!.*committed)/;
+const SERIALIZABLE = /serializable(?!.*(?:committed|repeatable))/;
 const READ_ONLY = /read only(?!.*read write)/;
 const ADVISORY_LOCK = `
 select from pg_catalog.pg_lock_status() where locktype operator(pg_catalog.=) 'advisory'
@@ -104,6 +106,9 @@ export class Transaction {
   /** Each savepoint stores the modes that RELEASE or ROLLBACK TO restores, and the number of moves. */
   #savepoints: { name: string; modes: string; moves: number }[] = [];
   #defaultModes = '';
+  /** The datanode whose tables a serializable transaction has used. No rollback to a savepoint frees it. */
+  #home: string | null = null;
+  #isUncounted = false;
   /** The session's settings before the transaction; null if it has not changed them. */
   #stateBefore: SessionState | null = null;
   /** Whether settings have been applied within the transaction, so that a rollback undoes them. */
@@ -152,12 +157,18 @@ export class Transaction {
     return ISOLATED.test(this.#defaultModes);
   }
 
+  /** Outside a transaction, this is the session's default. */
+  get isSerializable(): boolean {
+    return SERIALIZABLE.test(`${this.#defaultModes} ${this.modes}`);
+  }
+
   get isReadOnly(): boolean {
     return READ_ONLY.test(`${this.#defaultModes} ${this.modes}`);
   }
 
   /** Chooses one of several nodes that have the same rows: one that is in use, or one that is up. */
   anyOf(nodes: readonly string[]): string {
+    if (this.#home !== null && nodes.includes(this.#home)) return this.#home;
     const up = nodes.filter((node) => this.#nodes.isUp(node));
     return (
       nodes.find((node) => this.has(node)) ?? up[Math.floor(Math.random() * up.length)] ?? nodes[0]!
@@ -258,6 +269,23 @@ export class Transaction {
     }
   }
 
+  /** Runs `work`, whose nodes do not count for serializable.ts: it uses no rows that could conflict. */
+  async uncounted<T>(work: () => Promise<T>): Promise<T> {
+    const before = this.#isUncounted;
+    this.#isUncounted = true;
+    try {
+      return await work();
+    } finally {
+      this.#isUncounted = before;
+    }
+  }
+
+  /** @throws ClientError 0A000 if the transaction is serializable, and has used another datanode */
+  #count(node: string): void {
+    if (this.status === 'I' || node === GTM || this.#isUncounted || !this.isSerializable) return;
+    if ((this.#home ??= node) !== node) throw secondNode(this.#home, node);
+  }
+
   // ------------------------------------------------------------------ connections
 
   /** Returns a connection to a node, but does not make the node a part of the transaction. */
@@ -304,6 +332,7 @@ export class Transaction {
    * @param writes whether the caller may write there
    */
   async on(node: string, writes = false): Promise<Line> {
+    this.#count(node);
     const line = await this.reach(node);
     await this.#catchUpOn(line);
     if (node === GTM) this.draws.use(line.backend);
@@ -316,6 +345,7 @@ export class Transaction {
    * @param send has to send the query at once, with `begin` before its statements
    */
   async writeOn<T>(line: Line, send: (begin: string) => Promise<T>): Promise<T> {
+    this.#count(line.node);
     await this.#catchUpOn(line);
     const begins = !this.#joined.has(line) && this.#savepoints.length === 0 && this.onUse === null;
     if (begins) this.#joined.add(line);
@@ -369,11 +399,13 @@ export class Transaction {
   #opening(): string {
     const savepoints = this.#savepoints;
     const modes = [...savepoints.map((one) => one.modes), this.modes];
+    // A datanode's configuration may have another default than the gtm's.
+    const [level] = /^(?:repeatable read|serializable)/.exec(this.#defaultModes) ?? [];
     return savepoints.reduce(
       (sql, { name }, i) =>
         `${sql}; savepoint ${quoteIdent(name)}` +
         (modes[i + 1] === modes[i] ? '' : `; set transaction ${modes[i + 1]}`),
-      `begin ${modes[0]}`,
+      `begin ${level === undefined ? '' : `isolation level ${level} `}${modes[0]}`,
     );
   }
 
@@ -434,7 +466,7 @@ export class Transaction {
     this.#caughtUp = [];
     this.draws.rolledBack();
     this.moves.length = 0;
-    this.snapshotMap = null;
+    this.snapshotMap = this.#home = null;
   }
 
   /** Marks the connections' settings as unknown if a rollback is about to undo changes to them. */
@@ -511,8 +543,10 @@ export class Transaction {
     const [only] = writers;
     try {
       if (this.finish !== null) await this.finish();
-      if (this.beforeMoves !== null) await this.beforeMoves();
-      if (this.moves.length > 0) await publishMoves(this);
+      if (this.#home !== null && this.has(GTM))
+        await refuseTablesOnGtm((await this.reach(GTM)).backend, this.#home);
+      if (this.beforeMoves !== null) await this.uncounted(this.beforeMoves);
+      if (this.moves.length > 0) await this.uncounted(() => publishMoves(this));
       // Otherwise the gtm commits a decision before any datanode commits, which covers its sequences.
       const hasGtm = this.#commits === null || writers.some(({ node }) => node === GTM);
       const securing = only === undefined || hasGtm ? undefined : this.draws.secure();
@@ -592,7 +626,7 @@ export class Transaction {
     this.moves.length = 0;
     this.beforeMoves = null;
     this.#savepoints = [];
-    this.snapshotMap = null;
+    this.snapshotMap = this.#home = null;
     if (this.#writtenKeys?.size !== 0) this.#writtenKeys = new Set();
   }
 

@@ -305,6 +305,146 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect(await failure((await session()).query(sql))).toBe('0A000');
   });
 
+  describe('a serializable transaction', () => {
+    const BEGIN = 'begin isolation level serializable';
+    const BY_DEFAULT = 'set default_transaction_isolation = serializable';
+    const after = async (...statements: string[]) => {
+      const client = await session();
+      for (const sql of statements) await client.query(sql);
+      return client;
+    };
+    const staysOnOneNode = async (client: Client) => {
+      const level = "select current_setting('transaction_isolation') from t where id = $1";
+      expect(await value(client, level, [1])).toBe('serializable');
+      await expect(client.query('update t set n = 1 where id < $1', [9])).rejects.toMatchObject({
+        code: '0A000',
+        hint: expect.stringMatching(/REPEATABLE READ with explicit locks/) as unknown,
+      });
+      await client.query('rollback');
+      expect(await value(admin, 'select sum(n)::int from t')).toBe(0);
+    };
+
+    it.each([
+      [[BEGIN]],
+      [['begin', 'set transaction isolation level serializable']],
+      [['begin isolation level repeatable read, isolation level serializable']],
+      [[BEGIN, 'select from t where id = 0', 'commit and chain']],
+      [[BY_DEFAULT]],
+      [[BY_DEFAULT, 'begin']],
+      [['set session characteristics as transaction isolation level serializable']],
+    ])('stays on one node after %j', async (statements) => {
+      await staysOnOneNode(await after(...statements));
+    });
+
+    it('stays on one node with the default of a startup option', async () => {
+      const options = '-c default_transaction_isolation=serializable';
+      sessions.push(await shards.connect({ options }));
+      await staysOnOneNode(sessions.at(-1)!);
+    });
+
+    it.each(['role ann', 'database postgres'])(
+      'stays on one node with the default of %s, even if only the gtm has it',
+      async (owner) => {
+        await on(GTM, `alter ${owner} ${BY_DEFAULT}`);
+        try {
+          // A new coordinator has no connections from before the change.
+          sessions.push(await shards.connect({ port: await shards.addCoordinator({}) }));
+          await staysOnOneNode(sessions.at(-1)!);
+        } finally {
+          await on(GTM, `alter ${owner} reset default_transaction_isolation`);
+        }
+      },
+    );
+
+    it.each([
+      'select sum(n) from t',
+      'select from t a, t b where a.id = 0 and b.id = 1',
+      'insert into u values (0, 0), (1, 0)',
+      'insert into u select 1, n from t where id = 0',
+      'update r set n = 1',
+      'insert into r values (1, 1)',
+      'copy t to stdout',
+      'copy (table t) to stdout',
+      'copy u from stdin',
+      'truncate u',
+      'create table v as table t',
+      'declare c cursor with hold for table t',
+      'prepare p as table t; execute p',
+      "execute direct on (dn1, dn2) 'table t'; select",
+    ])('is refused for %s', async (sql) => {
+      for (const first of [BEGIN, BY_DEFAULT, `${BY_DEFAULT}; commit; begin`])
+        await expect((await after(first)).query(sql)).rejects.toThrow(/on more than one node/);
+    });
+
+    it('is refused even if it only reads, as for pg_dump --serializable-deferrable', async () => {
+      const client = await after(`${BEGIN}, read only, deferrable`, 'lock t in access share mode');
+      expect(await failure(client.query('copy t to stdout'))).toBe('0A000');
+    });
+
+    it('keeps its node after a rollback to a savepoint', async () => {
+      const client = await after(BEGIN, 'savepoint s', 'select from t where id = 1');
+      for (let i = 0; i < 2; i += 1) {
+        await client.query('rollback to s');
+        expect(await failure(client.query('update t set n = 1 where id = 0'))).toBe('0A000');
+      }
+      await client.query('rollback to s; update t set n = 5 where id = 1; commit');
+      expect(await value(admin, 'select sum(n)::int from t')).toBe(5);
+    });
+
+    it.each(['', 'create temp table notes as select 1'])(
+      'finds a write skew within a datanode: %s',
+      async (more) => {
+        await admin.query('insert into t values (4, 0)');
+        const [one, two] = [await after(BEGIN, more), await after(BEGIN, more)];
+        await one.query('select from t where id = 1');
+        await two.query('select from t where id = 4');
+        await one.query('update t set n = 1 where id = 4');
+        await two.query('update t set n = 1 where id = 1');
+        await one.query('commit');
+        expect(await failure(two.query('commit'))).toBe('40001');
+        expect(await value(admin, 'select sum(n)::int from t')).toBe(1);
+      },
+    );
+
+    it('can use sequences, catalogs, temporary tables, DDL and a copy beside its node', async () => {
+      const client = await after(
+        BY_DEFAULT,
+        'create table v (id int primary key, k serial) distribute by modulo (id)',
+        'begin',
+        'table r',
+        'alter table v add n int default 1; create index on v (k); analyze v; lock t',
+        'create table w (id int) partition by list (id); create table w1 partition of w default',
+        'create table x as table t with no data',
+        'create temp table notes as select relname from pg_class',
+        "insert into v (id) values (1), (4); select nextval('v_k_seq')",
+        'update t set n = (select count(*) from r) where id = 1; table r',
+        'commit',
+        'drop table v, w, x',
+      );
+      expect(await value(client, 'select n from t where id = 1')).toBe(1);
+      await client.query('begin isolation level repeatable read; update t set n = 2; commit');
+    });
+
+    it.each([
+      'table m',
+      'savepoint s; select from m where i = 2; rollback to s',
+      'do $$ begin perform from m; raise division_by_zero; exception when others then end $$',
+    ])('cannot commit after it has also used a table on the gtm: %s', async (sql) => {
+      await admin.query('create materialized view m as select 1 as i; create index on m (i)');
+      try {
+        // While another one is open, the gtm keeps the predicate locks of those that have committed.
+        await after(BEGIN, 'select');
+        const write = 'update t set n = n + 1 where id = 1';
+        const client = await after(BEGIN, sql, 'commit', BEGIN, write, 'commit', BEGIN, sql, write);
+        expect(await failure(client.query('commit'))).toBe('0A000');
+        expect(await value(admin, 'select sum(n)::int from t')).toBe(1);
+      } finally {
+        await Promise.all(sessions.splice(0).map((one) => one.end()));
+        await admin.query('drop materialized view m');
+      }
+    });
+  });
+
   it('gives concurrent sessions of two coordinators the results of one server', async () => {
     const ROUNDS = 25;
     const wrong: string[] = [];

@@ -68,13 +68,14 @@ export function copy(text: string, statement: CopyStmt, context: Context): Promi
   if (isFrom !== true) {
     const canAppend =
       filename === undefined && !options.has('header') && options.get('format') !== 'binary';
+    const begin = transaction.isSerializable ? 'begin' : 'begin isolation level repeatable read';
     return transaction.within(async () => {
       // The datanodes run COPY one after another, which is consistent only with fixed snapshots.
       if (canAppend && transaction.isolated) return appendCopies(text, table, context);
       return throughGtm(
         `select ${columns.map(quoteIdent).join(', ')} from only ${fullName(table)}`,
       );
-    }, 'begin isolation level repeatable read');
+    }, begin);
   }
   return transaction.within(async () => {
     await lock();

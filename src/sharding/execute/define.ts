@@ -122,11 +122,19 @@ async function runBlock(text: string, block: DoStmt, context: Context): Promise<
   return end;
 }
 
+/** Only TRUNCATE uses rows in a way that counts for a serializable transaction. */
+function defineEverywhere(...args: Parameters<typeof defineOnNodes>): Promise<Buffer> {
+  const [text, , { transaction }] = args;
+  const run = (): Promise<Buffer> => defineOnNodes(...args);
+  const counts = transaction.isSerializable && 'TruncateStmt' in parseStatement(text);
+  return counts ? run() : transaction.uncounted(run);
+}
+
 /**
  * @param isLast whether the transaction ends with this statement
  * @param forOthers the statement for the datanodes, if it differs
  */
-async function defineEverywhere(
+async function defineOnNodes(
   text: string,
   clause: DistributionClause,
   context: Context,

@@ -30,7 +30,7 @@ export async function replicateForUpdate(refusal: KeyUpdate, context: Context): 
     table,
     'The coordinator has chosen this column. Choose another distribution with ALTER TABLE … DISTRIBUTE BY.',
   );
-  if (transaction.isolated) throw withAdvice;
+  if (transaction.isolated || transaction.isSerializable) throw withAdvice;
   const approve = async ({ table: { oid } }: Remedy): Promise<void> => {
     const moving = context.analyst().tables.withOid(oid);
     if (moving === undefined || (await bytesOf(moving, context)) > MOST_BYTES) throw withAdvice;

@@ -148,7 +148,8 @@ class PostgresExecutor extends Executor {
     if (analysis.kind === 'execute') return this.#executePrepared(request, analysis.statement);
     if (analysis.kind === 'define') return this.#define(request);
     if (analysis.kind === 'cluster') return runClusterCommand(request, context);
-    if (analysis.kind === 'maintain') return maintain(request, context);
+    if (analysis.kind === 'maintain')
+      return context.transaction.uncounted(() => maintain(request, context));
     return analysis.misleading?.length
       ? refuseIfApplied(analysis.misleading, context).then(() => this.#onRows(request, analysis))
       : this.#onRows(request, analysis);
@@ -172,15 +173,16 @@ class PostgresExecutor extends Executor {
     if (analysis.locksRows) transaction.noteLocking();
     // A transaction of one statement on one node has one time anyway.
     const hasTime = !isAlone && analysis.time !== null;
+    const run = (): Promise<Buffer> => this.#onDatanode(node, forwarded, writes, hasTime);
     // Outside a transaction block, the datanode would commit without the barrier, and before the plan is
     // confirmed. With REPEATABLE READ, it could also take its snapshot before moved rows have arrived.
-    if (!runsCode && !(isAlone && (writes || transaction.isIsolatedByDefault)))
-      return this.#onDatanode(node, forwarded, writes, hasTime);
+    if (!runsCode && !(isAlone && (writes || transaction.isIsolatedByDefault))) {
+      const readsCopies = pins.length === 0 && analysis.nodes.length > 1;
+      return readsCopies && transaction.isSerializable ? transaction.uncounted(run) : run();
+    }
     return transaction.within(async (isNew) => {
       if (isNew) await beginIsolated(context, [node]);
-      return runsCode
-        ? guarded(context, () => this.#onDatanode(node, forwarded, writes, hasTime))
-        : this.#onDatanode(node, forwarded, writes, hasTime);
+      return runsCode ? guarded(context, run) : run();
     });
   }
 

@@ -491,7 +491,7 @@ function effectsOf(statement: Node, found: Inspection, tables: Tables): Effects 
 
 /** Built-in types for which the grammar has no keyword. */
 const USUAL_TYPES = /^(?:text|int[248]|float[48]|bool|uuid|jsonb?|bytea|date|timestamptz)$/;
-const TRANSACTION_SETTINGS = /^(?:TRANSACTION SNAPSHOT|transaction_(?:isolation|read_only))$/;
+const TRANSACTION_SETTINGS = /^(?:TRANSACTION SNAPSHOT|transaction_(?:isolation|read_only))$/i;
 const DDL_STATEMENT =
   /(?<=(?:;|\b(?:begin|then|else))\s*)\b(?:create|alter|drop|grant|revoke)\s[^;]*/gi;
 /** A comparison such as `relname = 'orders'`, with which code looks for a table in the catalogs. */
