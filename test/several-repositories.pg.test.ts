@@ -239,7 +239,8 @@ test('`promote --take-over` locks the lost cluster out of those that it reaches,
   const refused = await cluster.cli(...restore);
   expect(refused).toMatchObject({ code: 3, stderr });
   const end = /`--at (\S+)` is its end/.exec(refused.stderr)![1]!;
-  expect(await cluster.cli(...restore, '--at', end)).toMatchObject({ code: 0, stderr });
+  const chosen = await cluster.cli(...restore, '--at', end);
+  expect(chosen, chosen.stderr).toMatchObject({ code: 0, stderr });
   await loseAll(cluster);
 }, 400_000);
 

@@ -17,6 +17,7 @@ import { TestPostgres, suiteVersions } from '../wal/testing/postgres.ts';
 import { openRepository, SystemFolder } from './repository.ts';
 import type { Store } from './store.ts';
 import { flip, query, sourceOf, startCopy, takeOptions } from './testing/server.ts';
+import { restoreTo } from './testing/restored.ts';
 import { takeBackup } from './take.ts';
 import { verifyStored } from './verify.ts';
 import { segmentsOf } from './chain.ts';
@@ -137,6 +138,14 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect(await query(own, 'select pg_is_in_recovery(), count(*)::int from filler')).toEqual([
       [false, 60_000],
     ]);
+    // No record follows its end.
+    const { rows } = await restoreTo(
+      system,
+      info,
+      'end',
+      'select count(*)::int from public.filler',
+    );
+    expect(rows).toEqual([[60_000]]);
   });
 
   it('verification names a damaged file, a missing file and a missing segment', async () => {

@@ -333,6 +333,9 @@ const hasCaughtUp = async ({ target, chain, system, signal }: RecoverOptions): P
  * Returns the position that this replay must reach, or null if commits may be missing.
  */
 async function endAtTarget({ target, system, chain }: RecoverOptions): Promise<Lsn | null> {
+  // PostgreSQL notices that target only at the next record, which a replica's backup need not have.
+  // It refuses by itself to end before the backup does.
+  if (target.kind === 'end') return 0n;
   // No record begins at or after the position, so all of them are wanted, if they reach it.
   if (target.kind !== 'time') return positionOf(target);
   const certain = certainEnd(
