@@ -72,7 +72,7 @@ for (const one of CASES) {
 /** Fills a repository, destroys the cluster, and returns the variables of the recipe. */
 async function leaveRepository(
   cluster: TestCluster,
-  { major, isPacked }: Case,
+  { major, isPacked, release }: Case,
 ): Promise<Record<string, string>> {
   const [to, key] = [join(cluster.folder, 'backups'), join(cluster.folder, 'key')];
   const port = cluster.firstPort;
@@ -90,7 +90,7 @@ groups:
     commit: quorum
     router: { rw: ${port + 30}, ro: ${port + 31}, split: ${port + 32} }
     settings: { shared_buffers: 16MB, work_mem: 7MB, wal_level: logical${major >= 17 ? ', summarize_wal: on' : ''} }
-    backup: { to: ${to}, full: never${isPacked ? `, key_file: ${key}, compression: zstd` : ''} }
+    backup: { to: ${to}${release ? '' : ', full: never'}${isPacked ? `, key_file: ${key}, compression: zstd` : ''} }
     members:
       n1: { role: primary, port: ${port + 20} }
       n2: { role: replica, port: ${port + 21} }
