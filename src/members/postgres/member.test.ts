@@ -123,6 +123,7 @@ function takeOverFrom(patch: object, leftWal: () => Promise<unknown>): Promise<v
   const member = {
     place,
     environment: { machine },
+    orders: {},
     storage: openStorage(
       place,
       { ...environment, machine: machine as unknown as Machine },
