@@ -9,6 +9,8 @@ import { majorOf } from './upgrade/carried.ts';
 export const isolateKept = task('isolate-kept', async ({ dataDir }: { dataDir: string }) => {
   const settings = {
     ...isolation(Number(await majorOf(dataDir))),
+    // Otherwise `pg_ctl start` returns as soon as the crash recovery begins.
+    hot_standby: 'on',
     unix_socket_directories: '/tmp',
     default_transaction_read_only: 'on',
   };
