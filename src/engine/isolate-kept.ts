@@ -15,7 +15,7 @@ export const isolateKept = task('isolate-kept', async ({ dataDir }: { dataDir: s
     default_transaction_read_only: 'on',
   };
   const lines = Object.entries(settings).map(([name, value]) => `${name} = ${quoteSetting(value)}`);
-  const note = '# Added by pgorbit, so that a server on these kept data reaches no other system.';
+  const note = '# Added by pgorbit, so that these kept data run no subscription and no job.';
   await appendFile(join(dataDir, AUTO_CONF_FILE), ['', note, ...lines, ''].join('\n'));
   // Without this file, the server replays all the WAL that it has, and then admits sessions.
   await rm(join(dataDir, 'standby.signal'), { force: true });
