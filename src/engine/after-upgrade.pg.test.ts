@@ -73,6 +73,18 @@ describe.each(suiteVersions(18))('after an upgrade to PostgreSQL %i', (major) =>
     expect(found).toEqual({ kind: 'written', at: expect.stringMatching(/^2\d{3}-/) });
   });
 
+  it.each(['insert into u values (2)', 'update u set i = 3', 'delete from u'])(
+    'finds %s beside ANALYZE, once the server has stopped',
+    async (statement) => {
+      const found = await after(async () => {
+        await run(`begin; ${statement}; analyze t; commit`);
+        await server.stop();
+        await server.start();
+      });
+      expect(found).toMatchObject({ kind: 'written' });
+    },
+  );
+
   it('gives the time of the first commit', async () => {
     const times = [Date.now()];
     const found = await after(async () => {

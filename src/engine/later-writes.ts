@@ -7,6 +7,7 @@ import { readHistory, SegmentReader } from '../wal/files.ts';
 import { firstRecordIn, readRecords } from '../wal/records.ts';
 import { ClientCommits } from '../wal/writes.ts';
 import { readControlFile } from './control.ts';
+import { unloggedWriter } from './left-in-files.ts';
 import { OWN_MARK } from './own-transaction.ts';
 import { positionOnDisk } from './wal-end.ts';
 
@@ -18,7 +19,7 @@ export type LaterWrites =
 
 /**
  * Reads the WAL up to the first commit of a client. The server may be running; what it commits
- * meanwhile may be missed.
+ * meanwhile may be missed, and so may rows of unlogged tables that are only in its memory.
  * @param since the end of a record at which no transaction is open, as `X/Y`
  */
 export async function laterWrites(
@@ -62,9 +63,12 @@ async function search(dataDir: string, since: string, signal: AbortSignal): Prom
       },
     });
     if (first[0] !== undefined) return { kind: 'written', at: first[0].toISOString() };
-    return end >= until
+    if (end < until)
+      return { kind: 'unknown', why: `the WAL can't be read beyond ${formatLsn(end)}` };
+    const writer = await unloggedWriter(dataDir, commits.maintenance, signal);
+    return writer === null
       ? { kind: 'none' }
-      : { kind: 'unknown', why: `the WAL can't be read beyond ${formatLsn(end)}` };
+      : { kind: 'written', at: commits.maintenance.get(writer)!.toISOString() };
   } finally {
     await reader.close();
   }

@@ -13,7 +13,7 @@ const BLOCK = 8192;
 const CHUNK = 128 * BLOCK;
 const [LOWER, SPECIAL, ITEMS] = [12, 16, 24];
 const ITEM_NORMAL = 1;
-const [INFOMASK, DATA_OFFSET] = [20, 22];
+const [XMAX, INFOMASK, DATA_OFFSET] = [4, 20, 22];
 const [XMAX_LOCK_ONLY, XMIN_COMMITTED, XMIN_INVALID, XMAX_COMMITTED] = [0x80, 0x100, 0x200, 0x400];
 const SEQUENCE = { at: BLOCK - 8, magic: 0x1717, isCalled: 16 };
 /** The offset of the database in a slot's file. A physical slot has none. */
@@ -46,31 +46,42 @@ function stateOf(page: Buffer): string {
   return `${page.readBigInt64LE(data)} ${page[data + SEQUENCE.isCalled]}`;
 }
 
-/** @param chunk a buffer of whole pages */
+const isSequence = (page: Buffer): boolean =>
+  page.readUInt16LE(SPECIAL) === SEQUENCE.at && page.readUInt32LE(SEQUENCE.at) === SEQUENCE.magic;
+
+/**
+ * The pages of a table or sequence; an index has none. Each is valid until the next one is taken.
+ * @param chunk a buffer of whole pages
+ */
+async function* pagesOf(file: string, chunk: Buffer, signal: AbortSignal): AsyncGenerator<Buffer> {
+  for (let segment = 0; ; segment++) {
+    const path = segment === 0 ? file : `${file}.${segment}`;
+    if (!statSync(path, { throwIfNoEntry: false })?.size) return;
+    await using handle = await open(path);
+    for (let length = chunk.length; length === chunk.length; ) {
+      signal.throwIfAborted();
+      length = (await handle.read(chunk, 0, chunk.length, null)).bytesRead;
+      for (let at = 0; at + BLOCK <= length; at += BLOCK) {
+        const page = chunk.subarray(at, at + BLOCK);
+        const special = page.readUInt16LE(SPECIAL);
+        if (special !== 0 && special !== BLOCK && !isSequence(page)) return;
+        yield page;
+      }
+    }
+  }
+}
+
 async function hasContents(
   file: string,
   horizon: number | undefined,
   chunk: Buffer,
   signal: AbortSignal,
 ): Promise<boolean> {
-  for (let segment = 0; ; segment++) {
-    const path = segment === 0 ? file : `${file}.${segment}`;
-    if (!statSync(path, { throwIfNoEntry: false })?.size) return false;
-    await using handle = await open(path);
-    for (let length = chunk.length; length === chunk.length;) {
-      signal.throwIfAborted();
-      length = (await handle.read(chunk, 0, chunk.length, null)).bytesRead;
-      for (let at = 0; at + BLOCK <= length; at += BLOCK) {
-        const page = chunk.subarray(at, at + BLOCK);
-        const special = page.readUInt16LE(SPECIAL);
-        if (special === SEQUENCE.at && page.readUInt32LE(special) === SEQUENCE.magic)
-          return stateOf(page) !== stateOf(await readFile(`${file}_init`));
-        const isIndex = special !== 0 && special !== BLOCK;
-        if (isIndex) return false;
-        if (tuplesOf(page).some((tuple) => !isDead(page, tuple, horizon))) return true;
-      }
-    }
+  for await (const page of pagesOf(file, chunk, signal)) {
+    if (isSequence(page)) return stateOf(page) !== stateOf(await readFile(`${file}_init`));
+    if (tuplesOf(page).some((tuple) => !isDead(page, tuple, horizon))) return true;
   }
+  return false;
 }
 
 /** The main forks of all unlogged relations, as pg_relation_filepath() names them. */
@@ -87,6 +98,21 @@ async function unloggedFiles(dataDir: string): Promise<string[]> {
   const tablespaces = await below(await below(['pg_tblspc'], /^\d+$/), version);
   const forks = await below(await below(['base', ...tablespaces], /^\d+$/), /^\d+_init$/);
   return forks.map((fork) => fork.replace(/_init$/, ''));
+}
+
+/** One of these transactions that has inserted, updated or deleted a row of an unlogged table. */
+export async function unloggedWriter(
+  dataDir: string,
+  xids: Pick<ReadonlySet<number>, 'has' | 'size'>,
+  signal: AbortSignal,
+): Promise<number | null> {
+  const chunk = Buffer.allocUnsafe(CHUNK);
+  for (const file of xids.size === 0 ? [] : await unloggedFiles(dataDir))
+    for await (const page of pagesOf(join(dataDir, file), chunk, signal))
+      for (const tuple of tuplesOf(page))
+        for (const xid of [page.readUInt32LE(tuple), page.readUInt32LE(tuple + XMAX)])
+          if (xids.has(xid)) return xid;
+  return null;
 }
 
 export interface LeftInFiles {

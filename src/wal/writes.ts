@@ -43,6 +43,8 @@ type Kind = (typeof KINDS)[number];
 type WalRecord = Pick<WalkedRecord, 'start' | 'totalLength' | 'head'>;
 
 export class ClientCommits {
+  /** When the transactions that count as maintenance have committed. They may have changed unlogged tables too. */
+  readonly maintenance = new Map<number, Date>();
   readonly #mark: Buffer;
   readonly #open = new Map<number, Kind>();
   /** The transactions of which no record precedes the first one taken: all, or those from this id on. */
@@ -119,6 +121,8 @@ export class ClientCommits {
     // Ids wrap around.
     const isWhole =
       this.#whole === 'all' || (this.#whole !== null && ((xid - this.#whole) | 0) >= 0);
-    return kind === 'maintenance' && isWhole && !hasSubtransactions ? null : timeAt(0);
+    if (kind !== 'maintenance' || !isWhole || hasSubtransactions) return timeAt(0);
+    this.maintenance.set(xid, timeAt(0));
+    return null;
   }
 }
