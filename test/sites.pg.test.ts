@@ -2,6 +2,7 @@
  * Two sites, each of which is a cluster of its own. The second one is a copy of the first, takes
  * over, and switches back.
  */
+import { rm } from 'node:fs/promises';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { askMember } from './support/ask.ts';
 import type { TestCluster } from './support/cluster.ts';
@@ -148,6 +149,38 @@ describe('two sites: a quorum group on three hosts, and two members on one host'
     await underWriter(async () => void (await a.must('site', 'switchover')));
     await whole(a);
     expect(await siteOf(a)).toMatchObject({ role: 'primary', epoch: epoch + 2 });
+  });
+
+  test('commits that the second site never got are kept, also by the logger', async () => {
+    const rows = await countOf(a, 'n1');
+    const sender = "select pid from pg_stat_replication where application_name like 'site%'";
+    signal([Number(await askMember(a, sender))], 'SIGSTOP');
+    await askMember(a, 'insert into t values (0)');
+    const lost = await Promise.all(['h1', 'h2', 'h3'].map((host) => processesOf(a, host)));
+    await expect
+      .poll(() =>
+        askMember(
+          a,
+          'select count(*) from pg_stat_replication where flush_lsn = pg_current_wal_lsn()',
+        ),
+      )
+      .toBe('2');
+    signal(lost.flat(), 'SIGKILL');
+    await b.must('site', 'promote', '--force');
+    expect(await countOf(b, 'n1')).toBe(rows);
+    await a.cli('up');
+    for (const member of ['n1', 'n2', 'n3']) {
+      const folder = async () => {
+        const { problems } = await a.member(member);
+        const hint = problems.find(({ code }) => code === 'wal-lost')?.hint ?? '';
+        return /former data are in (\S+) on/.exec(hint)?.[1];
+      };
+      await expect.poll(folder).toBeDefined();
+      await rm((await folder())!, { recursive: true });
+    }
+    await whole(b);
+    await a.must('site', 'switchover');
+    await whole(a);
   });
 
   test('after a detach, both sites continue independently', async () => {

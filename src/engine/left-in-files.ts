@@ -58,7 +58,7 @@ async function* pagesOf(file: string, chunk: Buffer, signal: AbortSignal): Async
     const path = segment === 0 ? file : `${file}.${segment}`;
     if (!statSync(path, { throwIfNoEntry: false })?.size) return;
     await using handle = await open(path);
-    for (let length = chunk.length; length === chunk.length; ) {
+    for (let length = chunk.length; length === chunk.length;) {
       signal.throwIfAborted();
       length = (await handle.read(chunk, 0, chunk.length, null)).bytesRead;
       for (let at = 0; at + BLOCK <= length; at += BLOCK) {

@@ -75,14 +75,14 @@ function goalOf(context: Context, member: MemberRecord): Goal {
   // The group does not exist yet: its first member creates it.
   if (record.systemIdentifier === null)
     return { kind: context.input.site?.role === 'standby' ? 'stop' : 'create' };
-  // On a standby site one member follows the other site, and the rest follow that member.
-  if (record.standbySite === true) return standbySiteGoal(context, member);
   // Following would overwrite the WAL that has yet to be compared with the group's.
   if (
     member.unheard !== undefined &&
     member.name !== (record.promotion?.candidate ?? record.primary)
   )
     return { kind: 'promise' };
+  // On a standby site one member follows the other site, and the rest follow that member.
+  if (record.standbySite === true) return standbySiteGoal(context, member);
   if (record.promotion !== null) {
     const { candidate, phase, predecessors, acceptLoss, timeline, catchUp, atLeast } =
       record.promotion;

@@ -7,7 +7,13 @@ import { nextKeptNumber } from './keep.ts';
 import { startNewIncarnation } from './proof.ts';
 import { forkBefore } from './timelines.ts';
 import { areConclusive, askedMembers, hasSeveralDisks, voterSets } from './witnesses.ts';
-import type { Loss, MemberRecord, Promotion, WalPosition } from '../../model/record.ts';
+import type {
+  GroupRecord,
+  Loss,
+  MemberRecord,
+  Promotion,
+  WalPosition,
+} from '../../model/record.ts';
 import type { ErrorCode, ErrorReport } from '../../system/errors.ts';
 
 /** Errors that are not caused by the member's data, so new data would not help. */
@@ -56,12 +62,13 @@ export function markUnheard(
 }
 
 /**
- * After an election that did without a writer: marks the loggers that may have more WAL than the new
+ * After a promotion that did without a writer: marks the loggers that may have more WAL than the new
  * primary. They would cut it off by themselves, and may have its only copy.
+ * @param best the new primary's position, unless it is on the other site
  */
-export function markUnheardLoggers(context: Context, best: WalPosition): void {
+export function markUnheardLoggers(context: Context, best?: WalPosition): void {
   for (const { name, role } of askedMembers(context))
-    if (role === 'logger' && !hasAtMost(context, name, best))
+    if (role === 'logger' && (best === undefined || !hasAtMost(context, name, best)))
       context.changeMember(name, { unheard: 'likely' });
 }
 
@@ -110,6 +117,15 @@ interface Finding {
   forked?: true;
 }
 
+/** Null while it is not known. The other site's is known once it ends with a timeline of that site. */
+function historyOfPrimary(context: Context): GroupRecord['timelines'] | null {
+  const { record, input } = context;
+  if (record.standbySite !== true) return context.report(record.primary ?? '')?.history ?? null;
+  const timelines = input.site?.upstream?.timelines ?? [];
+  const last = timelines.at(-1);
+  return last !== undefined && last.timeline % 2 !== input.site?.side ? timelines : null;
+}
+
 /** What an unheard voter has that the group lacks; null while this is not known. */
 function findings(context: Context, name: string, loss: Loss): Finding | 'nothing' | null {
   const { term, timelines } = context.record;
@@ -125,9 +141,8 @@ function findings(context: Context, name: string, loss: Loss): Finding | 'nothin
     const lacked = { why, ...(isOlder && { forked: true as const }) };
     if (isUnknownTimeline(timelines, promised.timeline)) return { loss: 'possible', ...lacked };
     // An election can leave a recorded timeline behind, if it has heard no member that is on it.
-    // So only the primary's own history can clear the member. In a standby site, it reports none.
-    const { primary, standbySite } = context.record;
-    const history = context.report(primary ?? '')?.history ?? (standbySite ? timelines : null);
+    // So only the primary's own history can clear the member.
+    const history = historyOfPrimary(context);
     if (fork === undefined && history === null) return null;
     if (fork === undefined && isUnknownTimeline(history!, promised.timeline))
       return { loss, ...lacked };

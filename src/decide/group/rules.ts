@@ -141,6 +141,7 @@ const STANDBY_SITE_RULES: Rule[] = [
   // This site has become the primary site: the group gets a primary.
   { name: 'take-over-site', whilePaused: true, apply: takeOverSite },
   ...named('admit', 'amend', 'forget', 'timeout', 'timelines'),
+  ...named('unheard'),
   // The member that follows the other site is lost: another one takes its place.
   { name: 'leader-lost', apply: leaderLost },
   ...named(

@@ -225,6 +225,24 @@ describe('a group whose site becomes the standby site', () => {
     expect(scene.member('n1').goal).toMatchObject({ kind: 'follow', upstream: { site: 'b' } });
   });
 
+  test.each([
+    [{ timeline: 1, lsn: '0/500' }, 2],
+    [{ timeline: 4, lsn: '0/100' }, 2],
+    [{ timeline: 1, lsn: '0/100' }, 1],
+  ])("compares a logger's WAL up to %o with the other site's history", (end, incarnation) => {
+    const scene = new Scene();
+    scene.spec = { ...scene.spec, storage: 'local', volume: null };
+    scene.spec.members['n3']!.role = scene.member('n3').role = 'logger';
+    scene.site = view();
+    scene.decide();
+    scene.report('n3', { goalTerm: 2, promised: { term: 2, ...end } }).decide();
+    expect(scene.member('n3').goal.kind === 'follow').toBe(end.timeline === 4);
+    scene.site = view({ upstream: upstream({ timelines: [{ timeline: 3, begin: '0/100' }] }) });
+    scene.decide();
+    expect(scene.member('n3')).toMatchObject({ incarnation, goal: { kind: 'follow' } });
+    expect(scene.member('n3').kept !== undefined).toBe(incarnation === 2);
+  });
+
   test('abandons a promotion in progress', () => {
     const scene = new Scene();
     scene.spec = { ...scene.spec, storage: 'local', volume: null };

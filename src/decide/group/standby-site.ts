@@ -14,6 +14,7 @@ import {
 } from './context.ts';
 import { finish } from './finish.ts';
 import { keepUnlessRewound } from './keep.ts';
+import { markUnheardLoggers } from './lost-wal.ts';
 import { newMember } from './members.ts';
 import { awaitsNews } from './news.ts';
 import { proveByTimeline, isToBeKept, startNewIncarnation } from './proof.ts';
@@ -91,6 +92,7 @@ export function demoted(context: Context): boolean {
     if (isToBeKept(member) || hasWritten)
       startNewIncarnation(context, member.name, { reinitMethod: 'rewind', automatic: true });
   }
+  if (!input.site.handedOver) markUnheardLoggers(context);
   context.tell({
     level: 'warning',
     kind: 'group-demoted',
