@@ -45,6 +45,7 @@ async function readKept(folder: string): Promise<string> {
   try {
     const text = `select (${ROWS}) || ' ' || current_setting('max_worker_processes')`;
     const uri = `postgresql://postgres@%2Ftmp:${server.port}/postgres`;
+    await expect.poll(() => runAt(uri, 'select')).toBeDefined();
     return (await runAt(uri, text))[0]![0] as string;
   } finally {
     await control('stop', '-m', 'immediate');

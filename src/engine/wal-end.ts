@@ -5,7 +5,7 @@ import type { PromisedPosition, TimelineFork } from '../model/record.ts';
 import { PgorbitError } from '../system/errors.ts';
 import { formatLsn, parseLsn, parseSegmentName, type Lsn } from '../system/lsn.ts';
 import { readHistory } from '../wal/files.ts';
-import { parseHistory, parseHistoryFileName, timelineSpans } from '../wal/history.ts';
+import { isAncestor, parseHistory, parseHistoryFileName, timelineSpans } from '../wal/history.ts';
 import { findWalEnd } from '../wal/scan.ts';
 import { readControlFile } from './control.ts';
 
@@ -93,4 +93,21 @@ export async function positionOnDisk(
     'wal-invalid',
     `${walDir} contains no valid WAL from ${formatLsn(from)} on`,
   );
+}
+
+/**
+ * The timeline on which the WAL of a stopped server ends. A standby notes a new timeline in pg_control
+ * only when it first writes a page, so after a crash that file may name an ancestor.
+ */
+export async function lastTimeline(dataDir: string, signal: AbortSignal): Promise<number> {
+  const control = await readControlFile(dataDir);
+  const noted =
+    control.minRecoveryTimeline >= control.timeline
+      ? { timeline: control.minRecoveryTimeline, lsn: parseLsn(control.minRecoveryPoint) }
+      : { timeline: control.timeline, lsn: parseLsn(control.checkpoint) };
+  const walDir = join(dataDir, 'pg_wal');
+  const [newest = 0] = await timelinesOf(walDir, control.walSegmentSize);
+  if (newest <= noted.timeline) return noted.timeline;
+  const { timeline } = await positionOnDisk(dataDir, null, signal);
+  return isAncestor(await readHistory(walDir, timeline), noted) ? timeline : noted.timeline;
 }

@@ -1,10 +1,12 @@
-import { appendFileSync, readdirSync, rmSync } from 'node:fs';
+import { appendFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { postgresAccount } from '../../system/account.ts';
 import { parseLsn } from '../../system/lsn.ts';
-import { TestPostgres, suiteVersions } from '../../wal/testing/postgres.ts';
+import { command, TestPostgres, suiteVersions } from '../../wal/testing/postgres.ts';
 import { readControlFile } from '../control.ts';
+import { isolateKept } from '../isolate-kept.ts';
 import {
   caughtUp,
   conninfo,
@@ -133,6 +135,54 @@ describe.each(suiteVersions(18))('a member of PostgreSQL %i', (version) => {
       await follow(member, next);
       await expectSame(member, next);
     }
+  });
+
+  it('counts and keeps the commits of a standby that crashed before it noted its timeline', async () => {
+    const { old, next } = await makePair(version, { bgwriter_lru_maxpages: 0 });
+    await next.stop();
+    const [crashed, behind] = [
+      await next.copyAsStandby({ primary_conninfo: conninfo(next) }),
+      await next.copyAsStandby({ primary_conninfo: conninfo(old) }),
+    ];
+    onTestFinished(() => crashed.destroy());
+    onTestFinished(() => behind.destroy());
+    await next.start();
+    await old.value('create table late (i int)');
+    for (const standby of [next, behind]) await caughtUp(old, standby);
+    await old.stop();
+    await promote(next);
+    await next.value('insert into late values (1)');
+    await caughtUp(next, crashed);
+    await crashed.kill();
+    expect(await readControlFile(crashed.data)).toMatchObject({
+      timeline: 1,
+      minRecoveryTimeline: 1,
+    });
+
+    const kept = await TestPostgres.create(version);
+    onTestFinished(() => kept.destroy());
+    await kept.stop();
+    rmSync(kept.data, { recursive: true });
+    await command('cp', ['-a', crashed.data, kept.data]);
+    await (await postgresAccount()).run(isolateKept, { dataDir: kept.data });
+    appendFileSync(
+      join(kept.data, 'postgresql.auto.conf'),
+      `listen_addresses = '127.0.0.1'\nport = ${kept.port}\n`,
+    );
+    await kept.start();
+    await expect.poll(() => kept.value('table late')).toBe('1');
+
+    // With this file, it takes the next number for its own timeline.
+    writeFileSync(join(behind.walDir, '00000002.history'), '');
+    await promote(behind);
+    expect(await rewindTo(crashed, behind)).toMatchObject({
+      how: 'rewound',
+      from: 2,
+      to: 3,
+      discarded: { commits: 1 },
+    });
+    await follow(crashed, behind);
+    await expectSame(crashed, behind);
   });
 
   it("is rewound although the source's restartpoint had full_page_writes off, as after pg_upgrade", async () => {

@@ -23,6 +23,7 @@ import { type ControlData, readControlFile } from '../control.ts';
 import { syncTree } from '../../system/files.ts';
 import { ClientCommits } from '../../wal/writes.ts';
 import { OWN_MARK } from '../own-transaction.ts';
+import { lastTimeline } from '../wal-end.ts';
 import { copyFiles } from './copy.ts';
 import { backupLabel, rewoundControl } from './finish.ts';
 import { type RewindPlan, growthOf, planRewind } from './plan.ts';
@@ -101,7 +102,7 @@ export async function rewind(options: RewindOptions): Promise<RewindResult> {
   await checkTarget(dataDir, control, sourceControl, options.sourceName);
 
   const walDir = await realpath(join(dataDir, 'pg_wal'));
-  const from = Math.max(control.timeline, control.minRecoveryTimeline);
+  const from = await lastTimeline(dataDir, signal);
   const targetHistory = await ownHistory(walDir, from);
   const { history, text } = await source.history(timeline);
   const common = forkPoint(targetHistory, history);

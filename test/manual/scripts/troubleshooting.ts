@@ -134,10 +134,10 @@ export const sitting: Sitting = {
           after: `eventually "query 'delete from orders where id = 0'"`,
         },
 
-        ...['cp -aL', 'rm -f standby.signal', 'pg_ctl -D', 'psql -h'].map((at) => ({
-          at,
+        {
+          at: 'cp -aL',
           skip: 'A quorum group keeps no data. test/default-commit.pg.test.ts reads kept ones.',
-        })),
+        },
       ],
     },
   ],
