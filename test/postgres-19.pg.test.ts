@@ -47,6 +47,27 @@ describe('PostgreSQL 19', () => {
     await expect.poll(() => askMember(cluster, 'table later', 'n1')).toBe('7');
   });
 
+  test('a former primary holds no dead rows back for a subscription', async () => {
+    const slots =
+      "select count(*) from pg_replication_slots where slot_name = 'pg_conflict_detection'";
+    await askMember(
+      cluster,
+      `create subscription kept connection 'host=/nowhere' publication p
+       with (connect = false, slot_name = none, retain_dead_tuples = true)`,
+    );
+    await expect.poll(() => askMember(cluster, slots)).toBe('1');
+    for (const [next, former] of [
+      ['n1', 'n2'],
+      ['n2', 'n1'],
+    ] as const) {
+      await cluster.must('switchover', next);
+      await cluster.waitHealthy();
+      expect(await askMember(cluster, slots, former)).toBe('0');
+      await expect.poll(() => askMember(cluster, slots, next)).toBe('1');
+    }
+    await askMember(cluster, 'drop subscription kept');
+  });
+
   test('under the default wal_level, a logical slot waits for the quorum and survives a failover', async () => {
     const ask = (sql: string, member?: string) => askMember(cluster, sql, member);
     const changes = (how: 'peek' | 'get') =>

@@ -3,7 +3,7 @@
  * (system/account.ts).
  */
 import { join } from 'node:path';
-import { access, readlink, rm, writeFile } from '../system/paths/fs.ts';
+import { access, readlink, rename, rm, writeFile } from '../system/paths/fs.ts';
 import type { PromisedPosition, TimelineFork } from '../model/record.ts';
 import { bulkTask, task, type Account } from '../system/account.ts';
 import { allEnded } from '../system/all-ended.ts';
@@ -36,7 +36,7 @@ import type { AskSource } from './rewind/source.ts';
 import { isEdited, sealed } from './sealed-file.ts';
 import { prefersSyncfs } from './sync-method.ts';
 import { guardTablespacesTask, placeTablespacesTask, type SegmentEdit } from './tablespaces.ts';
-import { forgetCarried } from './upgrade/carried.ts';
+import { forgetCarried, majorOf } from './upgrade/carried.ts';
 import { reuseFiles, type ReuseOptions, type ReuseResult } from './upgrade/reuse.ts';
 import { historyOf, positionOnDisk, timelinesOf } from './wal-end.ts';
 import { readWholeWal, type WalNeeds, type WholeWal } from './whole-wal.ts';
@@ -267,7 +267,7 @@ const configure = task(
     signal,
   }: Place & Configuration & Expected & { signal: boolean | null }) => {
     const file = join(dataDir, 'standby.signal');
-    if (signal === true) await replaceFile(file, '');
+    if (signal === true) await allEnded([replaceFile(file, ''), dropConflictSlot(dataDir)]);
     else if (signal === false) await rm(file, { force: true });
     // This is no reason to prevent a start.
     if (signal !== null) await forgetCarried(dataDir).catch(() => undefined);
@@ -287,6 +287,17 @@ const configure = task(
     return [...changes, ...reset];
   },
 );
+
+/**
+ * PostgreSQL 19 has this slot for subscriptions with retain_dead_tuples. On a standby, nobody can advance
+ * or drop it, and its xmin would hold back VACUUM on the primary. A promotion creates it anew.
+ */
+async function dropConflictSlot(dataDir: string): Promise<void> {
+  const slot = join(dataDir, 'pg_replslot', 'pg_conflict_detection');
+  // The server removes a folder with this ending when it starts.
+  if ((await exists(slot)) && Number(await majorOf(dataDir)) >= 19)
+    await rename(slot, `${slot}.tmp`);
+}
 
 /** Writes pg_hba.conf or pg_ident.conf, and keeps a copy if a person has edited the old file. */
 async function replaceAccessFile(file: string, text: string): Promise<void> {
