@@ -47,7 +47,8 @@ const SERVER = "row_to_json(pg_subscription)->>'subserver'";
 const subscriptionsOf = (database: number): string => `
     select oid, false, json_build_object('conninfo', subconninfo, 'slot', subslotname, 'enabled', subenabled,
       'server', ${SERVER})
-    from pg_subscription where subdbid = ${database} and subconninfo is distinct from '${NOWHERE}'`;
+    from pg_subscription where subdbid = ${database}
+      and (subconninfo is distinct from '${NOWHERE}' or subslotname is not null and ${SERVER} <> '0')`;
 
 const CLOSING = `select ${CLOSED}::oid, false, '{}'::json`;
 

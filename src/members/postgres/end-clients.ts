@@ -10,8 +10,10 @@ import { ownUsers } from './own-files.ts';
 const PAUSE_MS = 250;
 const ROUNDS = 20;
 
+/** The session of a dropped role has no name. */
 const END = `select pg_terminate_backend(pid) from pg_stat_activity
-  where backend_type in ('client backend', 'walsender') and usename <> all ($1::name[])`;
+  where backend_type in ('client backend', 'walsender') and usesysid is not null
+    and coalesce(usename, '') <> all ($1::name[])`;
 
 /** Returns when two looks in a row have found none. */
 export async function endClients(

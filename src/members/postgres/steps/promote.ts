@@ -1,6 +1,7 @@
 /** Promotes a standby. */
 import { allEnded } from '../../../system/all-ended.ts';
 import { PgorbitError } from '../../../system/errors.ts';
+import { endClients } from '../end-clients.ts';
 import type { Member } from '../member.ts';
 import { processKey } from '../runtime.ts';
 import { conflictEnder } from './replay.ts';
@@ -11,8 +12,12 @@ const USUAL_MS = 500;
 const PROMOTE_MS = 20_000;
 
 /** A client that outlasted the promotion of a detached site could write through its foreign servers. */
-export async function keepClientsOut({ orders, configurator }: Member): Promise<void> {
-  if (orders.keepsClientsOut && !configurator.keepsClientsOut) await configurator.reload();
+export async function keepClientsOut(member: Member): Promise<void> {
+  const { orders, configurator, environment } = member;
+  if (!orders.keepsClientsOut) return;
+  if (!configurator.keepsClientsOut) await configurator.reload();
+  // A login that began before the reload is judged by the former rules, and may have ended since.
+  await endClients(member.sql(), environment.secrets, environment.machine.clock);
 }
 
 /**
