@@ -394,7 +394,7 @@ class BeyondEnd extends PgorbitError {
 
 function explainEnd(options: RecoverOptions, log: string): PgorbitError {
   const { target, logFile } = options;
-  if (/recovery ended before configured recovery target was reached/.test(log))
+  if (/recovery ended before configured recovery target was reached|WAL ends before/.test(log))
     return new BeyondEnd(options);
   if (/before consistent recovery point/.test(log))
     return new PgorbitError(

@@ -80,5 +80,5 @@ export function lossByForce(
   )?.archive;
   return ahead === undefined
     ? lost
-    : `${lost}; ${name} is at ${lsn}, and ${ahead.to} has WAL up to ${ahead.lsn}, which \`pgorbit restore --as NAME --at ${ahead.lsn} --timeline ${timeline}\` replays`;
+    : `${lost}; ${name} is at ${lsn}, and ${ahead.to} has WAL up to ${ahead.lsn}, which \`pgorbit restore --as NAME --at latest --timeline ${timeline}\` replays`;
 }
