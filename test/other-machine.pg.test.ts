@@ -46,6 +46,21 @@ describe.skipIf(reason !== null)(`three machines${reason ? ` (skipped: ${reason}
     expect(await on('db1', 'pgorbit events')).not.toContain('wal-lost');
   });
 
+  test("`up` waits for the primary's machine, also if it first has to restore the majority", async () => {
+    if ((await on('db1', 'pgorbit up && pgorbit status')).search(/n2 +primary/) === -1)
+      await on('db1', 'pgorbit switchover n2');
+    await on('db1', `pgorbit sql -c 'create unlogged table cache as select 1 as one'`);
+    await on('db1', 'pgorbit down');
+    await lab.machine('db2').powerCut();
+    const log = join(lab.shared, 'up.log');
+    const starting = on('db1', `pgorbit up >${log} 2>&1`);
+    await expect.poll(() => readFile(log, 'utf8')).toContain('to start without a failover');
+    await lab.machine('db2').boot();
+    await on('db2', 'pgorbit agent --background');
+    await starting;
+    expect(await on('db1', `pgorbit sql -c 'select count(*) + 41 from cache'`)).toContain('42');
+  });
+
   test('a machine with the data of a destroyed cluster does not join the next one', async () => {
     await on('db1', 'pgorbit destroy --yes');
     for (const name of ['db2', 'db3'])

@@ -43,6 +43,10 @@ export async function startJoined(
         `cluster ${first.cluster} is stopped: run \`pgorbit up\` on a host that votes`,
       );
     }
+    if (here?.document === null)
+      context.progress.warn(
+        `the agents of ${first.cluster} have no majority yet; if \`pgorbit down\` has stopped the cluster, run \`pgorbit up\` again when the other agents run`,
+      );
   }
   context.out.document(document);
   return false;

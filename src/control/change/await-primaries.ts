@@ -1,5 +1,5 @@
 /** Keeps the start of a stopped cluster from being a failover, only because a machine is started last. */
-import { withNamedCluster } from '../../common/client/cluster.ts';
+import type { Cluster } from '../../common/client/cluster.ts';
 import type { Control } from '../../common/control.ts';
 import { isUnheard } from '../../decide/cluster/health.ts';
 import type { StatusDocument } from '../../model/api.ts';
@@ -21,25 +21,22 @@ export const absentPrimaries = (
       : [],
   );
 
-/** @param remote the hosts whose agents this command does not start */
-export async function awaitPrimaries(
-  control: Control,
-  status: StatusDocument,
-  remote: readonly string[],
-): Promise<void> {
+export async function awaitPrimaries(control: Control, cluster: Cluster): Promise<void> {
   const { progress, signal, timeoutMs = Infinity } = control;
-  let absent = absentPrimaries(status, remote);
+  const remote = cluster.file.remote.map(({ host }) => host);
+  if (remote.length === 0) return;
+  const { document } = await cluster.call('GET /v1/cluster', {}, { signal });
+  if (document?.stopped !== true) return;
+  let absent = absentPrimaries(await cluster.status(), remote);
   if (absent.length === 0) return;
   const ms = Math.min(WAIT_MS, timeoutMs / 2);
   const hosts = [...new Set(absent.map(({ host }) => host))].join(', ');
   progress.step(`wait up to ${Math.round(ms / 1000)} s for ${hosts}, to start without a failover`);
-  await withNamedCluster(control, status.cluster, (cluster) =>
-    until(
-      async () => (absent = absentPrimaries(await cluster.status(), remote)).length === 0,
-      ms,
-      POLL_MS,
-      signal,
-    ),
+  await until(
+    async () => (absent = absentPrimaries(await cluster.status(), remote)).length === 0,
+    ms,
+    POLL_MS,
+    signal,
   );
   signal.throwIfAborted();
   progress.done();

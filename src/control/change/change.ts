@@ -97,8 +97,6 @@ export async function applyManifest(
         control.progress.warn(
           `the agent of ${host} is not running: run \`pgorbit up\` on that machine, too`,
         );
-    if (document?.stopped === true && options.dryRun !== true)
-      await awaitPrimaries(control, status!, present.file?.remote.map(({ host }) => host) ?? []);
     const isOutdated =
       document !== null &&
       present.applied?.sha256 === sha256(manifest.text) &&
@@ -296,8 +294,10 @@ async function change(
       if (signal.aborted) throw new Interrupted();
       progress.background = `Nothing is undone; run \`${again}\` again to continue.`;
       await prepareHere(control, plan, options);
-      const deadline = new Deadline(control, options.timeoutMs ?? DEFAULT_TIMEOUT_MS);
       cluster = await Cluster.open(control, name);
+      // Only now may the agents have a majority, and tell that the cluster is stopped.
+      await awaitPrimaries(control, cluster);
+      const deadline = new Deadline(control, options.timeoutMs ?? DEFAULT_TIMEOUT_MS);
       progress.step('apply');
       const accepted = await handOver(control, cluster, plan.manifest, request, options);
       progress.background = `The agents complete the change: \`pgorbit status\` shows how far they are, and \`${again}\` waits for them again.`;
