@@ -128,7 +128,11 @@ describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000
 
   test('keeps the overlay of a replica that was promoted by hand, until it is given up', async () => {
     const { cluster, ask } = await up();
-    await ask('select pg_promote(false)', 'n2');
+    const [n2] = targetsOf(await cluster.uri('--member', 'n2'));
+    await cluster.killAgent('h2', 'SIGSTOP');
+    await queryAt(n2!, 'select pg_promote()');
+    await queryAt(n2!, "update notes set note = 'only here'");
+    await cluster.killAgent('h2', 'SIGCONT');
     await expect
       .poll(async () => (await cluster.cli('status')).stdout, WAIT)
       .toContain('pgorbit reinit n2 --accept-loss');

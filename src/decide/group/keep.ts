@@ -6,7 +6,7 @@
 import type { MemberRecord } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { hasQuorum } from './commit-safety.ts';
-import { positionOf, type Context } from './context.ts';
+import { isUnknownTimeline, positionOf, type Context } from './context.ts';
 import { forkBefore } from './timelines.ts';
 
 type Kept = NonNullable<MemberRecord['kept']>;
@@ -29,7 +29,8 @@ export function keepUnlessRewound(context: Context, name: string, why: string): 
   if (role === 'logger') return;
   // On Ceph, only the overlay of a server that has left recovery has commits that the image lacks.
   const report = context.report(name);
-  const hasWritten = report?.overlay !== undefined && report.inRecovery === false;
+  const isStray = isUnknownTimeline(context.record.timelines, positionOf(report).timeline);
+  const hasWritten = report?.overlay !== undefined && (report.inRecovery === false || isStray);
   if (role === 'replica' && traitsOf(context.spec).movesImage && !hasWritten) return;
   // The data of an earlier finding may still be in the member's folder.
   if (kept !== undefined && kept.incarnation >= incarnation - Number(!joined)) return;

@@ -125,14 +125,15 @@ it.each([
   expect(scene.member('n3')).toMatchObject({ ...after, goal: { kind: 'follow' } });
 });
 
-it('on Ceph, only the overlay of a replica that has accepted writes is kept', () => {
+it('on Ceph, the overlay of a replica that has accepted writes is kept', () => {
   const scene = new Scene();
   scene.spec.isOnCeph = true;
   const stray = { timeline: 2, streamingFrom: null, overlay: { snapshot: 's' } as OverlayReport };
   scene.report('n1', { history: [] }).report('n2', { ...stray, inRecovery: false });
+  // After a crash, it has been started as a standby again.
   scene.report('n3', stray).decide();
-  expect(scene.member('n2')).toMatchObject({ incarnation: 2, kept: { incarnation: 1 } });
-  expect([scene.member('n3').incarnation, scene.member('n3').kept]).toEqual([2, undefined]);
+  for (const name of ['n2', 'n3'])
+    expect(scene.member(name)).toMatchObject({ incarnation: 2, kept: { incarnation: 1 } });
 });
 
 it('a forced promotion of a datanode stays open until a person accepts the loss', () => {
