@@ -65,9 +65,12 @@ async function detach(context: Context, wanted: string, options: Options): Promi
   await print(context, detached, [
     leftBehind.length > 0 &&
       `Left behind with the old cluster: ${leftBehind.join(', ')}. To have them again, add them to the manifest of ${cluster}; the old cluster holds its ports on this machine until it is stopped.`,
+    options.force === true &&
+      leftBehind.some((one) => /^the (backups|archiving) /.test(one)) &&
+      `The old cluster's archive may have transactions that ${member} lacks: \`pgorbit restore --as NAME\` for that cluster replays them.`,
     !forgotten &&
       `The old cluster still names ${member}. When it runs again, run \`pgorbit remove ${member}\` there, which does not affect ${cluster}.`,
-    `To have the old site back as a copy of this one: \`pgorbit standby follow OLD --cluster ${cluster}\`.`,
+    `To have the old site back as a copy of this one, add its machine to ${cluster} with \`pgorbit host add\`, unless that is this machine, and run \`pgorbit standby follow OLD --cluster ${cluster}\` there.`,
   ]);
 }
 

@@ -56,7 +56,7 @@ test('a forced promotion without a quorum names its loss, and an archive that is
     const group = { storage: 'local', commit, primary: 'n1', members, archive };
     return lossByForce(group as GroupStatus, n2);
   };
-  expect(lossWith('async', 'unknown', '0/100')).toMatch(/are given up$/);
+  expect(lossWith('async', 'unknown', '0/100')).toContain('--at latest --timeline 1');
   expect(lossWith('async', 'unknown', '0/900')).toContain('/a has WAL up to 0/900');
   expect(lossWith('async', 'running', '0/900')).toBeNull();
   expect(lossWith('quorum', 'unknown', '0/900')).toBeNull();

@@ -74,11 +74,14 @@ export function lossByForce(
   const works = group.members.some((one) => one.name === group.primary && one.state === 'running');
   if (group.storage !== 'local' || group.commit === 'quorum' || works) return null;
   const lost = `acknowledged commits that ${name} has not received are given up`;
-  const ahead = repositoriesOf(group).find(
-    ({ archive }) =>
-      archive.timeline === timeline && parseLsn(archive.lsn ?? '0/0') > parseLsn(lsn ?? '0/0'),
-  )?.archive;
+  const archives = repositoriesOf(group).map(({ archive }) => archive);
+  if (archives.length === 0 || timeline === null) return lost;
+  const restore = `\`pgorbit restore --as NAME --at latest --timeline ${timeline}\``;
+  const ahead = archives.find(
+    (one) => one.timeline === timeline && parseLsn(one.lsn ?? '0/0') > parseLsn(lsn ?? '0/0'),
+  );
+  // The position of an archiver whose machine is lost is unknown, or out of date.
   return ahead === undefined
-    ? lost
-    : `${lost}; ${name} is at ${lsn}, and ${ahead.to} has WAL up to ${ahead.lsn}, which \`pgorbit restore --as NAME --at latest --timeline ${timeline}\` replays`;
+    ? `${lost}; those that are in the archive can be had with ${restore}`
+    : `${lost}; ${name} is at ${lsn}, and ${ahead.to} has WAL up to ${ahead.lsn}, which ${restore} replays`;
 }

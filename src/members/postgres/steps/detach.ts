@@ -150,7 +150,7 @@ function refuseBehind(
       'unsafe',
       `the archive has later transactions than ${place.member}: they end at ${later.lsn} of timeline ${later.timeline}, and its WAL at ${own.lsn} of timeline ${own.timeline}`,
       {
-        hint: 'to keep them, run `pgorbit down`, and `pgorbit restore --manifest FILE --take-over` in another PGORBIT_HOME or on another machine; to go on without them, add --accept-loss',
+        hint: "to keep them, stop this machine with `pgorbit down`, which can't reach the lost ones, and run `pgorbit restore --manifest FILE --take-over` in another PGORBIT_HOME or on another machine; to go on without them, add --accept-loss",
       },
     );
 }
