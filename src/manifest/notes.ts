@@ -4,13 +4,19 @@
  */
 import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
 import { volumeNamed } from '../contract/volumes.ts';
-import { awaitsLostPrimary, isQuorumDue, noFailover, votersOf } from '../model/commit.ts';
+import {
+  awaitsLostPrimary,
+  crowdedHosts,
+  isQuorumDue,
+  noFailover,
+  votersOf,
+} from '../model/commit.ts';
 import { machineOf } from './check-storage.ts';
 
 /** Returns one sentence for each note. Most manifests have none. */
 export function notesOn(spec: ClusterSpec): string[] {
   return Object.values(spec.groups).flatMap((group) => [
-    ...quorumNotes(spec, group),
+    ...quorumNotes(group),
     ...memberNotes(group),
     ...volumeNotes(spec, group),
     ...settingNotes(group),
@@ -28,25 +34,20 @@ function settingNotes({ name, settings, members }: GroupSpec): string[] {
     : [];
 }
 
-function quorumNotes(spec: ClusterSpec, group: GroupSpec): string[] {
+function quorumNotes(group: GroupSpec): string[] {
   if (awaitsLostPrimary(group) && !isQuorumDue(group)) return [noFailover(group).message];
   if (group.commit !== 'quorum') return [];
   const voters = votersOf(group);
   const notes: string[] = [];
-  const majority = Math.floor(voters.length / 2) + 1;
   if (voters.length === 2) {
     notes.push(
       `group ${group.name} has only two voters, ${voters.join(' and ')}: if either fails, no commit is acknowledged; add a third one with \`pgorbit add logger\``,
     );
   } else {
-    for (const host of Object.keys(spec.hosts)) {
-      const here = voters.filter((name) => group.members[name]?.host === host);
-      if (here.length > 1 && voters.length - here.length < majority) {
-        notes.push(
-          `group ${group.name} has ${here.length} of its ${voters.length} voters, ${here.join(' and ')}, on host ${host}: without this host there is no majority, which is acceptable only for tests`,
-        );
-      }
-    }
+    for (const [host, here] of crowdedHosts(group))
+      notes.push(
+        `group ${group.name} has ${here.length} of its ${voters.length} voters, ${here.join(' and ')}, on host ${host}: without this host there is no majority, which is acceptable only for tests`,
+      );
   }
   if (!Object.values(group.members).some((member) => member.role === 'replica')) {
     notes.push(

@@ -39,3 +39,12 @@ export const awaitsLostPrimary = (group: GroupSpec): boolean =>
 /** Says so, and how to change it. */
 export const noFailover = ({ name, isCommitChosen }: GroupSpec): Reason =>
   reason('no-failover', name, { commit: isCommitChosen === true ? 'chosen' : 'default' });
+
+/** The hosts with several voters, without which the others are no majority. */
+export function crowdedHosts(group: Pick<GroupSpec, 'members'>): Map<string, string[]> {
+  const voters = votersOf(group);
+  const byHost = Map.groupBy(voters, (name) => group.members[name]!.host);
+  return new Map(
+    byHost.entries().filter(([, { length }]) => length > 1 && 2 * length >= voters.length),
+  );
+}

@@ -282,7 +282,12 @@ export const REASONS = {
   'no-failover': [
     ['notice', null, 'no-alert'],
     (group, { commit }: With<'commit'>) =>
-      `if the machine of its primary is lost, group ${group} stays down, because a replica may lack the last commits; for a failover, ${commit === 'chosen' ? 'give it three voters with `pgorbit add logger`, and let it commit by quorum' : 'add a third voter with `pgorbit add logger`'}`,
+      `if the machine of its primary is lost, group ${group} stays down, because a replica may lack the last commits; for a failover, ${commit === 'chosen' ? 'give it three voters on three machines with `pgorbit add logger`, and let it commit by quorum' : 'add a voter on a third machine with `pgorbit add logger`'}`,
+  ],
+  'voters-together': [
+    ['notice', null, 'no-alert'],
+    (group, { host }: With<'host'>) =>
+      `if ${host} is lost, group ${group} stays down, because its other voters are no majority; put its voters on three machines`,
   ],
   'quorum-due': [
     ['notice', null, 'no-alert'],

@@ -429,6 +429,14 @@ describe('the status of a group', () => {
       ]);
     });
 
+    it('names a host without which the voters are no majority', () => {
+      const scene = quorum();
+      scene.spec.members['n2']!.host = 'h2';
+      expect(statusOfScene(scene).reasons).toMatchObject([
+        { code: 'voters-together', message: expect.stringContaining('if h1 is lost') },
+      ]);
+    });
+
     it('says that nobody votes on a standby site', () => {
       const scene = quorum();
       scene.record!.standbySite = true;

@@ -6,7 +6,13 @@ import type {
   RouterStatus,
   RepositoryStatus,
 } from '../../model/api.ts';
-import { awaitsLostPrimary, isQuorumDue, noFailover } from '../../model/commit.ts';
+import {
+  awaitsLostPrimary,
+  crowdedHosts,
+  isQuorumDue,
+  noFailover,
+  votersOf,
+} from '../../model/commit.ts';
 import { degradedIf, reason, type Reason } from '../../model/health.ts';
 import type { GroupRecord } from '../../model/record.ts';
 import type { MemberProblem, MemberReport } from '../../model/report.ts';
@@ -60,7 +66,12 @@ export function judgeGroup(look: Look): Reason[] {
 function commitReasons(spec: GroupSpec, { isLossOpen }: GroupRecord): Reason[] {
   const open = isLossOpen === true ? [reason('loss-open', spec.name)] : [];
   if (isQuorumDue(spec)) return [...open, reason('quorum-due', spec.name)];
-  return awaitsLostPrimary(spec) ? [...open, noFailover(spec)] : open;
+  if (awaitsLostPrimary(spec)) return [...open, noFailover(spec)];
+  // Who puts all voters on one host expects no failover.
+  const crowded = crowdedHosts(spec)
+    .entries()
+    .filter(([, here]) => spec.commit === 'quorum' && here.length < votersOf(spec).length);
+  return [...open, ...crowded.map(([host]) => reason('voters-together', spec.name, { host }))];
 }
 
 function judgePrimary(look: Look, record: GroupRecord, name: string): Reason[] {

@@ -76,6 +76,10 @@ const WORDS: Record<ReasonCode, [en: string, zh: string]> = {
     'no failover after a lost machine without quorum commit',
     '没有多数派提交，机器宕机后不会故障切换',
   ],
+  'voters-together': [
+    'no failover if the host with most voters is lost',
+    '多数投票成员在同一台主机上，它宕机后不会故障切换',
+  ],
   'quorum-due': [
     'quorum commit begins once all agents are upgraded',
     '所有 agent 升级后启用多数派提交',
