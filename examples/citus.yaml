@@ -4,7 +4,7 @@
 # Here three addresses of this machine stand for three machines.
 #
 #     cp examples/citus.yaml . && pgorbit up citus.yaml
-#     psql "$(pgorbit uri)"
+#     pgorbit psql
 #     create table orders (id int primary key, item text) distribute by hash(id);
 cluster: citus
 

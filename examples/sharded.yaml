@@ -4,7 +4,7 @@
 # ordinary PostgreSQL servers. Here three addresses of this machine stand for three machines.
 #
 #     cp examples/sharded.yaml . && pgorbit up sharded.yaml
-#     psql "$(pgorbit uri)"
+#     pgorbit psql
 #     create table orders (id int primary key, item text) distribute by hash(id);
 cluster: xc
 

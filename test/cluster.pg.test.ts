@@ -221,6 +221,21 @@ function life(scene: Scene): void {
         (await cluster.cli('psql', '--member', 'n3', '--', '-Atc', 'select pg_is_in_recovery()'))
           .stdout,
       ).toBe('t\n');
+      const viaRo = await cluster.cli(
+        'psql',
+        '--endpoint',
+        'ro',
+        '-Atc',
+        'select pg_is_in_recovery()',
+      );
+      expect(viaRo.stdout).toBe('t\n');
+      for (const role of [
+        ['-U', 'pgorbit_monitor'],
+        ['-d', 'postgres', '-Upgorbit_monitor'],
+      ])
+        expect((await cluster.cli('psql', ...role, '-Atc', 'select user')).stdout).toBe(
+          'pgorbit_monitor\n',
+        );
       const recovery = async (uri: string): Promise<string> =>
         (await runProgram('psql', [uri, '-XAtc', 'select pg_is_in_recovery()'])).stdout.trim();
       expect(await recovery(await cluster.uri())).toBe('f');

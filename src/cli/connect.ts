@@ -1,7 +1,7 @@
 /** Provides logins and URIs for the output of commands. */
 import { fetchLogins, type Login } from '../common/client/access.ts';
-import { withNamedCluster } from '../common/client/cluster.ts';
-import { endpointUri, withoutPassword } from '../control/observe/uri.ts';
+import { withNamedCluster, type Cluster } from '../common/client/cluster.ts';
+import { endpointUri, withoutPassword, type UriOptions } from '../control/observe/uri.ts';
 import type { GroupStatus, StatusDocument } from '../model/api.ts';
 import type { Context } from './context.ts';
 import { PgorbitError } from '../system/errors.ts';
@@ -19,6 +19,22 @@ export function warnOfPassword({ progress }: Context, groups: readonly GroupStat
 
 export const superuserOf = (context: Context, cluster: string): Promise<Login> =>
   withNamedCluster(context, cluster, async (one) => (await fetchLogins(context, one)).superuser);
+
+/** @param user undefined for the superuser */
+export async function loginOf(
+  context: Context,
+  cluster: Cluster,
+  group: GroupStatus,
+  user: string | undefined,
+  database?: string,
+): Promise<UriOptions['account']> {
+  if (user === undefined) return (await fetchLogins(context, cluster)).superuser;
+  // This loads node-postgres, which the superuser's URI does not need.
+  const { fetchRoleLogin } = await import('../common/client/role-login.ts');
+  const login = await fetchRoleLogin(context, cluster, group, user, database);
+  if (login.warning !== null) context.progress.warn(login.warning);
+  return login;
+}
 
 /**
  * Returns the URI of the first group's primary. The password is only included if the output is a

@@ -3,9 +3,8 @@
  * Pure.
  */
 import { variablesFor } from '../model/connection.ts';
-import type { Account } from '../model/spec.ts';
 import { isLocal } from '../wire/remote-tls.ts';
-import type { Place } from '../control/observe/uri.ts';
+import type { Place, UriOptions } from '../control/observe/uri.ts';
 import { CONNECT_TIMEOUT } from '../decide/cluster/routers.ts';
 
 /**
@@ -15,8 +14,8 @@ import { CONNECT_TIMEOUT } from '../decide/cluster/routers.ts';
  * removed, except PGDATABASE.
  */
 export function libpqEnvironment(
-  members: readonly Place[],
-  account: Account & { libpqTls?: Record<string, string> },
+  members: readonly (Pick<Place, 'address' | 'port'> & Partial<Place>)[],
+  account: UriOptions['account'],
   env: NodeJS.ProcessEnv,
 ): NodeJS.ProcessEnv {
   const kept = Object.fromEntries(
@@ -35,7 +34,7 @@ export function libpqEnvironment(
     PGHOST: ordered.map((member) => member.address).join(','),
     PGPORT: ordered.map((member) => String(member.port)).join(','),
     PGUSER: account.user,
-    PGPASSWORD: account.password,
+    ...(account.password !== null && { PGPASSWORD: account.password }),
     // Supported from libpq 16 on; older versions ignore the variable.
     PGREQUIREAUTH: 'scram-sha-256',
     PGDATABASE: env['PGDATABASE'] || 'postgres',

@@ -139,7 +139,7 @@ function uri(command: Command): void {
   command
     .option('-U, --user <role>', 'the role (default: postgres)')
     .option('-d, --db <name>', 'the database', 'postgres');
-  command.example('psql "$(pgorbit branch uri try)"\npgorbit branch uri try --user app --db shop');
+  command.example('pgorbit branch uri try\npgorbit branch uri try --user app --db shop');
   command.run<Options>(async (context, [name], options) => {
     const { user, db: database = 'postgres' } = options;
     const found = await branchUri(
@@ -166,7 +166,7 @@ function show(context: Context, branch: BranchStatus): void {
   for (const note of data?.notes ?? []) context.progress.note(note);
   const until = expiresAt === null ? '' : `, until ${minute(expiresAt)}`;
   context.out.text(
-    `Branch ${name} (${sourceOf(branch)}) runs on ${host}, port ${port}${until}.\nConnect with: psql "$(pgorbit branch uri ${name})"\n`,
+    `Branch ${name} (${sourceOf(branch)}) runs on ${host}, port ${port}${until}.\nConnect with: pgorbit psql --branch ${name}\n`,
   );
   context.out.document({ branch });
 }

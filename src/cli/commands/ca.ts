@@ -2,7 +2,7 @@ import { withClusterToRead } from '../../control/observe/host-view.ts';
 import type { Define } from '../command.ts';
 
 export const define: Define = (command) => {
-  command.example('pgorbit ca >ca.crt\npsql "$(pgorbit uri --user shop --ca ca.crt)"');
+  command.example('pgorbit ca >ca.crt\npgorbit uri --user shop --ca ca.crt');
   command.run(async (context) => {
     const ca = await withClusterToRead(context, async ({ authorities }) => authorities);
     context.out.text(`${ca.trimEnd()}\n`);

@@ -1,18 +1,15 @@
 import { behindEndpoint, NAMED_ENDPOINTS } from '../../contract/proxies.ts';
 import type { Define } from '../command.ts';
-import { refuseBoth, warnOfPassword } from '../connect.ts';
-import { fetchLogins, libpqTls } from '../../common/client/access.ts';
+import { loginOf, refuseBoth, warnOfPassword } from '../connect.ts';
+import { libpqTls } from '../../common/client/access.ts';
 import { chooseClientGroup, chooseMember } from '../../decide/cluster/names.ts';
 import {
   answering,
-  coordinatorOf,
   type UriOptions,
   databasesOf,
-  endpointConnection,
+  groupConnection,
   memberConnection,
 } from '../../control/observe/uri.ts';
-import type { GroupStatus } from '../../model/api.ts';
-import type { Cluster } from '../../common/client/cluster.ts';
 import { awaitRouterTls, offersTls } from '../../control/observe/offers-tls.ts';
 import { serverTls } from '../../engine/server-tls.ts';
 import { asEnv, asJdbc, asUri, asVariables, type Connection } from '../../model/connection.ts';
@@ -58,7 +55,7 @@ export const define: Define = (command) => {
     .option('--all-hosts', 'name the routers of all hosts; not every driver can parse that')
     .option('--balance', 'with `--endpoint ro`: pick a replica at random (libpq 16 and later)');
   command.example(
-    'psql "$(pgorbit uri --user shop --db shop)"\npgorbit uri --user shop --ca /etc/shop/ca.crt --format env\npgorbit uri --endpoint ro --db shop',
+    'pgorbit uri --user shop --db shop\npgorbit uri --user shop --ca /etc/shop/ca.crt --format env\npgorbit uri --endpoint ro --db shop',
   );
   command.run<Options>(async (context, _operands, options) => {
     refuseBoth(options);
@@ -111,38 +108,12 @@ export const define: Define = (command) => {
   });
 };
 
-async function loginOf(
-  context: Context,
-  cluster: Cluster,
-  group: GroupStatus,
-  user: string | undefined,
-  database: string | undefined,
-): Promise<UriOptions['account']> {
-  if (user === undefined) return (await fetchLogins(context, cluster)).superuser;
-  // This loads node-postgres, which the superuser's URI does not need.
-  const { fetchRoleLogin } = await import('../../common/client/role-login.ts');
-  const login = await fetchRoleLogin(context, cluster, group, user, database);
-  if (login.warning !== null) context.progress.warn(login.warning);
-  return login;
-}
-
 function onlyDatabaseOf(
   user: string | undefined,
   group: GroupSpec | undefined,
 ): string | undefined {
   const [only, ...more] = user === undefined ? [] : databasesOf(user, group?.databases);
   return more.length === 0 ? only : undefined;
-}
-
-function groupConnection(group: GroupStatus, wanted: string, options: UriOptions): Connection {
-  const { endpoint, routers } = behindEndpoint(wanted, group);
-  if (routers === undefined)
-    throw new PgorbitError('usage', `group ${group.name} runs no PgBouncer`, {
-      hint: 'add `pgbouncer: true` to the group in the manifest; a standby site starts it when it is promoted',
-    });
-  return endpoint === undefined
-    ? memberConnection(coordinatorOf(group, wanted)!, options)
-    : endpointConnection(endpoint, { ...group, routers }, options);
 }
 
 /** On a loopback address, a server has a certificate only if something needs it, so it is asked. */

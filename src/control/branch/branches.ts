@@ -5,7 +5,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import { withCluster, type Cluster } from '../../common/client/cluster.ts';
 import { Deadline, type Control } from '../../common/control.ts';
 import { fetchLogins } from '../../common/client/access.ts';
-import { memberUri, type UriOptions } from '../observe/uri.ts';
+import { memberUri, type Place, type UriOptions } from '../observe/uri.ts';
 
 /** Copying a large database takes hours if the file system can't clone files. */
 const DEFAULT_TIMEOUT_MS = 24 * 3_600_000;
@@ -52,26 +52,32 @@ export const removeBranch = (control: Control, which: WhichBranch): Promise<void
     control.progress.done();
   });
 
+export async function branchLogin(
+  control: Control,
+  cluster: Cluster,
+  request: Calls['GET /v1/branch/login']['request'],
+): Promise<{ place: Place; account: UriOptions['account'] }> {
+  const { branch, account } = await cluster.call(
+    'GET /v1/branch/login',
+    request,
+    optionsOf(control),
+  );
+  if (branch.state !== 'running')
+    control.progress.warn(
+      `branch ${branch.name} is ${branch.state}${branch.error === null ? '' : `: ${branch.error.message}`}`,
+    );
+  const { superuser } = await fetchLogins(control, cluster);
+  return { place: { ...branch, role: 'branch' }, account: { ...superuser, ...account } };
+}
+
 export const branchUri = (
   control: Control,
   request: Calls['GET /v1/branch/login']['request'],
   options: Omit<UriOptions, 'account'>,
 ): Promise<string> =>
   withCluster(control, async (cluster) => {
-    const { branch, account } = await cluster.call(
-      'GET /v1/branch/login',
-      request,
-      optionsOf(control),
-    );
-    if (branch.state !== 'running')
-      control.progress.warn(
-        `branch ${branch.name} is ${branch.state}${branch.error === null ? '' : `: ${branch.error.message}`}`,
-      );
-    const { superuser } = await fetchLogins(control, cluster);
-    return memberUri(
-      { ...branch, role: 'branch' },
-      { ...options, account: { ...superuser, ...account } },
-    );
+    const { place, account } = await branchLogin(control, cluster, request);
+    return memberUri(place, { ...options, account });
   });
 
 async function remove(control: Control, cluster: Cluster, which: WhichBranch): Promise<void> {

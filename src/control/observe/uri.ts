@@ -5,6 +5,7 @@
  * parameters that it does not know. Therefore load_balance_hosts, which requires libpq 16, is only
  * added on request, and require_auth never: a driver's libpq can be older than that of psql.
  */
+import { behindEndpoint } from '../../contract/proxies.ts';
 import { readersAmong } from '../../decide/cluster/readers.ts';
 import type { GroupStatus, RouterStatus } from '../../model/api.ts';
 import { ADMIN_DATABASE, asUri, type Connection } from '../../model/connection.ts';
@@ -127,6 +128,22 @@ export function endpointConnection(
     },
     options,
   );
+}
+
+/** @param wanted an endpoint, or the name of a coordinator */
+export function groupConnection(
+  group: GroupStatus,
+  wanted: string,
+  options: UriOptions,
+): Connection {
+  const { endpoint, routers } = behindEndpoint(wanted, group);
+  if (routers === undefined)
+    throw new PgorbitError('usage', `group ${group.name} runs no PgBouncer`, {
+      hint: 'add `pgbouncer: true` to the group in the manifest; a standby site starts it when it is promoted',
+    });
+  return endpoint === undefined
+    ? memberConnection(coordinatorOf(group, wanted)!, options)
+    : endpointConnection(endpoint, { ...group, routers }, options);
 }
 
 export const endpointUri = (

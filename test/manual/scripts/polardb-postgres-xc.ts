@@ -26,7 +26,7 @@ export const sitting: Sitting = {
 
         {
           at: 'alter system dma',
-          into: 'psql "$(pgorbit uri)"',
+          into: 'pgorbit psql --endpoint rw',
           shows: /\d+:1:[\dA-F]+\/[\dA-F]+[^]*ALTER SYSTEM[^]*127\.0\.0\.1:/,
           after: `eventually "query 'table polar_dma_cluster_status' | grep 127.0.0.1:8432"
             healthy
@@ -41,7 +41,7 @@ export const sitting: Sitting = {
 
         {
           at: 'CREATE NODE',
-          into: 'psql "$(pgorbit uri --endpoint co1)"',
+          into: 'pgorbit psql --endpoint co1',
           shows: /stays on host[^]*ALTER NODE[^]* 30\n/,
           after: `pgorbit status | grep 'dn1b  *primary'
             ${refuses(`query "CREATE NODE dn1s WITH (type = 'datanode', content = 1)"`, 'add replica --group dn1 --name dn1s')}`,

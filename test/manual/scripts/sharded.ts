@@ -1,6 +1,6 @@
 import type { Sitting } from '../script.ts';
 
-const PSQL = 'psql "$(pgorbit uri)"';
+const PSQL = 'pgorbit psql';
 
 export const sitting: Sitting = {
   scripts: [

@@ -55,7 +55,7 @@ function Connect({ live, branch, isShared }: Omit<CardProps, 'usage'>): JSX.Elem
   return (
     <div class="branch-connect">
       <Command
-        text={`psql "$(pgorbit branch uri ${name}${isShared ? ` --host ${host}` : ''} --cluster ${live.status.cluster})"`}
+        text={`pgorbit psql --branch ${name}${isShared ? `@${host}` : ''} --cluster ${live.status.cluster}`}
       />
       {shown.uri && <Command text={shown.uri} />}
       {shown.error && <Failure error={shown.error} />}
