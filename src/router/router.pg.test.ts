@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect as connectSocket } from 'node:net';
 import type { Client, ClientConfig } from 'pg';
-import { afterAll, beforeAll, beforeEach, afterEach, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, afterEach, describe, expect, it, vi } from 'vitest';
 import { PgorbitError } from '../system/errors.ts';
 import { ClientConnection } from '../wire/client.ts';
 import { query } from '../wire/frontend.ts';
@@ -38,7 +38,10 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
   };
   const connect = (options?: ClientConfig): Promise<Client> => router.connect(options);
   beforeEach(() => start());
-  afterEach(() => router.stop());
+  afterEach(() => {
+    vi.restoreAllMocks();
+    return router.stop();
+  });
 
   it('checks passwords, and reports failed logins as PostgreSQL does', async () => {
     expect(await value(await connect(), 'select current_user::text')).toBe('ann');
@@ -215,19 +218,56 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     expect(await value(one, has)).toBe(true);
   });
 
-  it.each([
-    ...LEFT,
-    ["set app.d = 'x'", `${SHOWN} = 'x'`],
-    ['set role ann', "select current_user = 'ann'"],
-  ])('leaks no state after a trigger created outside the router ran %s', async (body, has) => {
+  const calling = (body: string): string =>
+    `create or replace function f() returns bool language plpgsql as $$ begin ${body}; return true; end $$`;
+  const viewing = (body: string): string =>
+    `${calling(body)}; create or replace view v as select f() as a`;
+  const replacing = (body: string): string =>
+    `${calling(body)}; drop table t; create view t as select f()`;
+  const SETTINGS = [
+    ["set app.d = 'x'", `select current_setting('app.d', true) is not distinct from 'x'`],
+    ["set work_mem = '77MB'", "select current_setting('work_mem') = '77MB'"],
+  ];
+  /** Runs a statement that the router knows as harmless, after DDL of which it has not heard. */
+  const afterDdlElsewhere = async (use: string, ddl: string): Promise<[Client, Client]> => {
     const [one, two] = await twoSessions(1);
-    await two.query(INSERT);
-    await one.query(INSERT);
+    await one.query(`${calling('null')}; create view v as select true as a`);
+    for (const client of [one, two, one]) await client.query(use);
+    await two.query('select');
     const direct = await server.connect();
-    await direct.query(`set search_path = code; ${trigger(body)}`);
+    await direct.query(`set search_path = code; ${ddl}`);
     await direct.end();
-    await one.query(INSERT);
-    expect(await value(two, has)).toBe(false);
+    await one.query(use);
+    return [one, two];
+  };
+
+  describe.each([
+    [INSERT, trigger],
+    ['select f()', calling],
+    ['table v', viewing],
+    ['table t', replacing],
+  ])('right after DDL outside the router has changed what `%s` runs', (use, ddl) => {
+    it.each(SETTINGS)('keeps the effect of `%s` with its session', async (body, has) => {
+      const [one, two] = await afterDdlElsewhere(use, ddl(body));
+      expect([await value(two, has), await value(one, has)]).toEqual([false, true]);
+    });
+
+    it('passes on no process with what a reset would leave', async () => {
+      const [one, two] = await afterDdlElsewhere(use, ddl('perform setseed(0.5)'));
+      const pid = await value(one, 'select pg_backend_pid()');
+      await one.end();
+      expect(await value(two, 'select pg_backend_pid()')).not.toBe(pid);
+    });
+  });
+
+  it.each([
+    [INSERT, trigger],
+    ['table t', replacing],
+  ])('leaks nothing of `%s` even if there is no time to look for DDL', async (use, ddl) => {
+    vi.spyOn(StoredCode.prototype, 'mayRecheck', 'get').mockReturnValue(false);
+    const left = [...SETTINGS, ...LEFT, ['set role ann', "select current_user = 'ann'"]];
+    const [, two] = await afterDdlElsewhere(use, ddl(left.map(([body]) => body).join('; ')));
+    for (const [, has] of left) expect(await value(two, has!), has).toBe(false);
   });
 
   it('finds a setting while the table of its trigger is locked', async () => {

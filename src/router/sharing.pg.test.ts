@@ -4,7 +4,7 @@ import { connect } from 'node:net';
 import type { Client } from 'pg';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import type { TestPostgres } from '../wal/testing/postgres.ts';
-import { failure, TestRouter, value } from './testing/test-router.ts';
+import { TestRouter, value } from './testing/test-router.ts';
 import { quickPassword, serverForRouter } from './testing/test-server.ts';
 
 const BOB = { user: 'bob', password: 'bob' };
@@ -111,19 +111,6 @@ it.each([
   await clients[0]!.query('commit');
   await Promise.all(waiting);
   expect(router.servers.backends.filter(({ login }) => login === 'ann')).toHaveLength(2);
-});
-
-it('a transaction that only reads needs no reset, unlike one that writes', async () => {
-  await start(1);
-  const [one, other] = [await router.connect(), await router.connect()];
-  const traces = async (sql: string) => {
-    for (const client of [one, other, one])
-      for (const text of ['begin', sql, 'commit']) await client.query(text);
-    return router.servers.backends[0]!.traces;
-  };
-  expect(await traces('select from t')).toBeNull();
-  expect(await traces('insert into t default values')).not.toBeNull();
-  expect(await failure(other.query('select lastval()'))).toBe('55000');
 });
 
 it('a Terminate message in place of the startup packet gets no answer', async () => {

@@ -39,7 +39,7 @@ export class BackendLease {
   backend: Backend | null = null;
   /** Backend.hasNonstandardBackslash under the session's settings. */
   hasNonstandardBackslash: boolean;
-  readonly tracker = new StateTracker();
+  readonly tracker = new StateTracker(false);
   readonly cancels: CanceledCommits;
   readonly #holder: LeaseHolder;
   readonly #backends: Backends;
@@ -79,6 +79,8 @@ export class BackendLease {
 
   /** The server has answered everything. */
   answered(backend: Backend): void {
+    // Even a Parse message can run stored code.
+    this.tracker.uses(backend);
     if (this.#reported === backend.reported) return;
     this.tracker.doubt();
     // Stored code has run RESET.
@@ -103,6 +105,7 @@ export class BackendLease {
     const { request } = this.#holder.conversation;
     const isIdle = request === this.#seenAt && this.rests;
     this.#seenAt = request;
+    if (isIdle) tracker.recheckIdly(backend!);
     if (isIdle && tracker.isAtRisk)
       void tracker
         .update(backend!, () => this.#isFree(backend) && this.rests)
@@ -124,12 +127,14 @@ export class BackendLease {
 
   /**
    * Gives the connection up, and returns false if the session still needs it.
-   * @param inBlock whether the client may be in a transaction that the router has ended there
+   * @param isMove whether the session wants another one. The client may then be in a transaction
+   * that the router has ended on this one.
    */
-  async yield(inBlock = false): Promise<boolean> {
+  async yield(isMove = false): Promise<boolean> {
     const { backend, tracker } = this;
     if (backend === null) return false;
-    const isFree = (): boolean => this.#isFree(backend) && (inBlock || this.rests);
+    const isFree = (): boolean => this.#isFree(backend) && (isMove || this.rests);
+    if (isFree() && tracker.state.tie === null) tracker.recheck(backend, isMove);
     while (!tracker.isCurrent && isFree()) await tracker.update(backend, isFree);
     if (!isFree() || tracker.state.tie !== null || this.cancels.sending > 0) return false;
     this.backend = backend.user = null;

@@ -2,12 +2,13 @@
  * Tracks a session's state, such as its settings and temporary tables. Reading the state from the
  * server takes a millisecond or more, so it is read only after statements that may have changed it.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { Backend } from '../servers/backend.ts';
 import { COMPUTED, IN_PROCESS, LOADED, SEEDED, type Findings } from '../sql/code-words.ts';
 import { NO_STATE, readState, removeTraces, type SessionState } from './session-state.ts';
 import { forgetReadOnly } from '../sql/read-only.ts';
 import { forgetStoredCode, StoredCode, type Run, type Effects } from '../sql/stored-code.ts';
-import { ANYTHING, type Traits } from '../sql/traits.ts';
+import { ANYTHING, namesAnything, type Traits } from '../sql/traits.ts';
 import { isControl } from './transaction.ts';
 
 const UNREAD = 'settings that could not be read';
@@ -34,9 +35,22 @@ const UNKNOWN: Effects = {
 /** What runs at a commit has been noted with the statement that has deferred it. */
 const onlyControls = ({ steps }: Traits): boolean => steps.every(isControl);
 
+/** Statements, each with the effects that have been noted for it, if any. */
+type Statements = Map<Traits, Effects | null>;
+
+function addTo(statements: Statements, traits: Traits, noted: Effects | null): void {
+  if (statements.size < MOST_UNCHECKED || statements.has(traits)) statements.set(traits, noted);
+  else statements.set(ANYTHING, null);
+}
+
 /** Makes do with a coarser answer if a table is locked. */
-const lookUp = (code: StoredCode, statements: readonly Traits[], run: Run): Promise<Effects[]> =>
-  code.lookUp(statements, run).catch(async () => {
+const lookUp = (
+  code: StoredCode,
+  statements: readonly Traits[],
+  run: Run,
+  asOf = 0,
+): Promise<Effects[]> =>
+  code.lookUp(statements, run, asOf).catch(async () => {
     const found = await new StoredCode(false).lookUp(statements, run);
     return found.map((effects) => ({ ...effects, leavesState: true }));
   });
@@ -72,13 +86,28 @@ export class StateTracker {
   /** The session's latest value of Backend.traces. */
   #traces: symbol | null = null;
   /** The statements whose stored code must be looked up before the connection is released. */
-  readonly #unchecked = new Set<Traits>();
+  readonly #unchecked: Statements = new Map();
+  /**
+   * The statements that a cache has judged, although it may be older than their run. Null if the
+   * process hears of all DDL.
+   */
+  readonly #trusted: Statements | null;
+  /** Whether one of those writes or runs stored code. */
+  #trustsCode = false;
+  /** A value of performance.now() at which the last statement had ended; Infinity if none is known. */
+  #ranAt = 0;
+  /** As for StoredCode.lookUp(), for the statements of #unchecked. */
+  #asOf = 0;
   /** Whether the current transaction may have created or changed stored code. */
   #defines = false;
   readonly #customSettings = new Set<string>();
   #redefines = false;
   /** The stored code as the session's transactions see it. */
   #ownCode: StoredCode | null = null;
+
+  constructor(hearsOfAllDdl: boolean) {
+    this.#trusted = hearsOfAllDdl ? null : new Map();
+  }
 
   /** Whether there is nothing left for update() to do. */
   get isCurrent(): boolean {
@@ -118,6 +147,7 @@ export class StateTracker {
   }
 
   lost(): void {
+    this.#distrust(this.#restsSince());
     this.hasLostUnchecked ||= this.#unchecked.size > 0;
   }
 
@@ -143,9 +173,12 @@ export class StateTracker {
     if (traits.defines) this.#noteDefinition(traits);
     // The shared cache does not know what the transaction has defined.
     const effects = this.#defines ? undefined : backend.code.effectsOf(traits);
-    if (effects !== undefined) this.#noteEffects(effects);
-    else if (this.#unchecked.size < MOST_UNCHECKED) this.#unchecked.add(traits);
-    else this.#unchecked.add(ANYTHING);
+    this.#ranAt = Infinity;
+    if (effects === undefined) addTo(this.#unchecked, traits, null);
+    else {
+      this.#noteEffects(effects);
+      this.#trust(traits, effects);
+    }
     let readsTables = traits.reads && effects?.runsCode === false;
     for (const name of traits.functions) {
       if (name === 'nextval' || name === 'setval') readsTables = false;
@@ -155,13 +188,54 @@ export class StateTracker {
       this.#hasCalled = true;
       this.doubt();
     }
-    // Only plain reads, and BEGIN and COMMIT around them, leave no traces. Even harmless stored code
-    // may have changed since its lookup.
-    if ((readsTables || onlyControls(traits)) && this.stale === 'no') return;
-    backend.senderPid = this.senderPid;
+    const isControlOnly = onlyControls(traits);
+    if (!(readsTables || isControlOnly) || this.stale !== 'no') backend.senderPid = this.senderPid;
+    if (!isControlOnly) this.uses(backend);
+  }
+
+  /**
+   * Has the connection reset before another session gets it. Even after a plain read: a view or a
+   * policy may have changed since its lookup.
+   */
+  uses(backend: Backend): void {
     // nextval() can't run on a replica, so the session's traces on the primary remain current.
     if (backend.isReplica) backend.traces = this.#traces ??= Symbol();
     else this.#traces = backend.traces ??= Symbol();
+  }
+
+  #trust(traits: Traits, effects: Effects): void {
+    if (this.#trusted === null || !namesAnything(traits)) return;
+    addTo(this.#trusted, traits, effects);
+    this.#trustsCode ||= effects.runsCode || !traits.reads;
+  }
+
+  #restsSince(): number {
+    return (this.#ranAt = Math.min(this.#ranAt, performance.now()));
+  }
+
+  /** @param asOf as for StoredCode.lookUp(); null forgets the statements */
+  #distrust(asOf: number | null): void {
+    this.#asOf = asOf ?? 0;
+    if (!this.#trusted?.size) return;
+    for (const [traits, noted] of asOf === null ? [] : this.#trusted)
+      if (!this.#unchecked.has(traits)) addTo(this.#unchecked, traits, noted);
+    this.#trusted.clear();
+    this.#trustsCode = false;
+  }
+
+  /**
+   * Has update() look for DDL that other processes have run, before the connection is given up.
+   * @param isMove whether the session leaves by itself, as it does for each read through `split`
+   */
+  recheck({ code }: Backend, isMove = false): void {
+    const asOf = this.#restsSince();
+    const matters = !isMove || this.#trustsCode || this.#unchecked.size > 0;
+    this.#distrust(code.checkedAt > asOf || (matters && code.mayRecheck) ? asOf : null);
+  }
+
+  /** Likewise in a pause, but only if that needs no query of its own. */
+  recheckIdly({ code }: Backend): void {
+    if (code.checkedAt > this.#restsSince() || code.isOutdated) this.#distrust(0);
   }
 
   #noteDefinition({ redefines, replaces }: Traits): void {
@@ -171,7 +245,7 @@ export class StateTracker {
     this.doubt();
     // It is too late to look up what such a function has done.
     for (const name of replaces)
-      for (const { functions, defines } of this.#unchecked)
+      for (const { functions, defines } of this.#unchecked.keys())
         if (!defines && functions.includes(name)) this.#tieBy(UNREAD);
   }
 
@@ -243,6 +317,7 @@ export class StateTracker {
 
   /** For the end of the session. Returns whether another one may get the connection. */
   leave(backend: Backend): boolean | Promise<boolean> {
+    this.recheck(backend);
     if (this.#unchecked.size === 0 || !this.#leave(backend)) return this.#leave(backend);
     // Its code may have left what no reset removes.
     return this.#checkCode(backend, () => true).then(() => !backend.closed && this.#leave(backend));
@@ -289,13 +364,16 @@ export class StateTracker {
   }
 
   async #checkCode(backend: Backend, rests: () => boolean): Promise<void> {
-    const statements = [...this.#unchecked];
+    const statements = [...this.#unchecked.keys()];
     backend.resume();
     try {
-      const found = await lookUp(backend.code, statements, (sql) =>
-        rests() ? backend.runPlainly(sql) : Promise.reject(INTERRUPTED),
-      );
-      for (const effects of found) this.#noteEffects(effects);
+      const run: Run = (sql) => (rests() ? backend.runPlainly(sql) : Promise.reject(INTERRUPTED));
+      const found = await lookUp(backend.code, statements, run, this.#asOf);
+      for (const [i, effects] of found.entries()) {
+        const traits = statements[i]!;
+        if (!isDeepStrictEqual(effects, this.#unchecked.get(traits))) this.#noteEffects(effects);
+        if (backend.code.checkedAt <= this.#ranAt) this.#trust(traits, effects);
+      }
     } catch (error) {
       if (error === INTERRUPTED || backend.closed) return;
       this.#noteEffects(UNKNOWN);

@@ -3,13 +3,15 @@
  * views, rules, policies, defaults, constraints, casts, operators, domains, and the functions that
  * these call. Each word of such code is looked up in the catalogs as a possible name of more code.
  */
+import { UpstreamError } from '../../wire/client.ts';
 import { ANY, codeQuery, DDL, FIELD, IMPLICIT, type CodeKind } from './code-query.ts';
 import { findingsIn, namesIn, setsForSession, type Findings } from './code-words.ts';
 import { SOME_NAME, unfold } from './dynamic-sql.ts';
 import { RUNS_SQL, type Traits } from './traits.ts';
 
 /** Runs statements in one transaction, and returns their rows, like Backend.runPlainly(). */
-export type Run = (sql: string) => Promise<(string | null)[][]>;
+export type Run = (sql: string) => Promise<Rows>;
+type Rows = (string | null)[][];
 
 export interface Effects extends Findings {
   /** Whether the relations and functions that the statement names run any stored code. */
@@ -28,8 +30,10 @@ interface Code extends Effects {
   names: readonly string[];
 }
 
-/** How long results are cached. DDL that bypasses this process goes unnoticed for this long. */
+/** How long results are cached. Until then, only a recheck notices DDL that bypasses this process. */
 const KEPT_MS = 10_000;
+/** The share of the time that the rechecks of one cache may take, and how much they may save up. */
+const RECHECKS = { share: 0.02, savedMs: 500 };
 
 let definitionsChangedAt = 0;
 
@@ -38,9 +42,17 @@ export function forgetStoredCode(): void {
   definitionsChangedAt = performance.now();
 }
 
+const printOf = (rows: Rows): string => rows.map(String).sort().join();
+
 /** A cache of the stored code of one database on one server. */
 export class StoredCode {
+  /** performance.now() before which no change of the cached code can have been missed. */
+  checkedAt = 0;
   readonly #byName = new Map<string, Code[]>();
+  /** What the catalogs have said about each name. */
+  readonly #prints = new Map<string, string>();
+  /** performance.now() by which the rechecks so far will have been within their share. */
+  #earnedAt = 0;
   #effects = new WeakMap<Traits, Effects>();
   /** The statements for which effectsOf() has searched the names that are known. */
   #tried = new WeakSet<Traits>();
@@ -55,7 +67,7 @@ export class StoredCode {
 
   /** Undefined if the statement's names have not been looked up recently. */
   effectsOf(traits: Traits): Effects | undefined {
-    if (this.#isOutdated()) return undefined;
+    if (this.isOutdated) return undefined;
     const known = this.#effects.get(traits);
     if (known !== undefined || this.#tried.has(traits)) return known;
     this.#tried.add(traits);
@@ -64,11 +76,12 @@ export class StoredCode {
 
   /**
    * Reads what is not known yet from the catalogs. Only one session does so at a time.
+   * @param asOf if `mayRecheck`, the answer includes all DDL before this value of performance.now()
    * @throws the errors of `run`
    */
-  async lookUp(statements: readonly Traits[], run: Run): Promise<Effects[]> {
+  async lookUp(statements: readonly Traits[], run: Run, asOf = 0): Promise<Effects[]> {
     while (this.#lookingUp !== null) await Promise.allSettled([this.#lookingUp]);
-    this.#lookingUp = this.#complete(statements, run);
+    this.#lookingUp = this.#complete(statements, run, asOf);
     try {
       await this.#lookingUp;
       return statements.map((traits) => this.#effects.get(traits)!);
@@ -77,16 +90,46 @@ export class StoredCode {
     }
   }
 
-  #isOutdated(): boolean {
+  get isOutdated(): boolean {
     return this.#since <= definitionsChangedAt || performance.now() - this.#since > KEPT_MS;
   }
 
-  async #complete(statements: readonly Traits[], run: Run): Promise<void> {
-    if (this.#isOutdated()) {
+  get mayRecheck(): boolean {
+    return (this.#earnedAt - performance.now()) * RECHECKS.share < RECHECKS.savedMs;
+  }
+
+  /** Reads all cached names again, in one query. */
+  async #recheck(run: Run): Promise<void> {
+    const began = performance.now();
+    const names = [...this.#prints.keys()];
+    const found = await this.#read(names, run).catch((error: unknown) => {
+      // A table is locked, perhaps by DDL.
+      if (error instanceof UpstreamError) return null;
+      throw error;
+    });
+    const now = performance.now();
+    this.#earnedAt = Math.max(this.#earnedAt, now) + (now - began) / RECHECKS.share;
+    if (found?.every((rows, i) => printOf(rows) === this.#prints.get(names[i]!)) === true)
+      this.checkedAt = began;
+    else this.#since = -Infinity;
+  }
+
+  /** Returns the rows of each name, without its number. */
+  async #read(names: readonly string[], run: Run): Promise<Rows[]> {
+    const found = names.map((): Rows => []);
+    for (const [number, ...row] of await run(codeQuery(names, this.#mayLock)))
+      found[Number(number) - 1]!.push(row);
+    return found;
+  }
+
+  async #complete(statements: readonly Traits[], run: Run, asOf: number): Promise<void> {
+    if (this.checkedAt < asOf && !this.isOutdated && this.mayRecheck) await this.#recheck(run);
+    if (this.isOutdated) {
       this.#byName.clear();
+      this.#prints.clear();
       this.#effects = new WeakMap();
       this.#tried = new WeakSet();
-      this.#since = performance.now();
+      this.#since = this.checkedAt = performance.now();
     }
     for (;;) {
       const missing = new Set<string>();
@@ -94,19 +137,15 @@ export class StoredCode {
         if (!this.#effects.has(traits)) this.#derive(traits, missing);
       if (missing.size === 0) return;
       const names = [...missing];
-      const rows = await run(codeQuery(names, this.#mayLock));
-      for (const name of names) this.#byName.set(name, []);
-      for (const [number, onWrite, kind, text] of rows) {
-        const name = names[Number(number) - 1]!;
-        const code = {
+      for (const [i, rows] of (await this.#read(names, run)).entries()) {
+        const name = names[i]!;
+        const codes = rows.map(([onWrite, kind, text]) => ({
           ...codeOf(kind as CodeKind, Buffer.from(text!, 'hex').toString()),
           onWrite: onWrite === 't',
-        };
-        this.#byName
-          .get(name)!
-          .push(
-            name === ANY ? { ...code, names: [], showsChange: false, needsPrimary: false } : code,
-          );
+          ...(name === ANY && { names: [], showsChange: false, needsPrimary: false }),
+        }));
+        this.#byName.set(name, codes);
+        this.#prints.set(name, printOf(rows));
       }
     }
   }

@@ -75,7 +75,7 @@ export class Connections implements LineHolder {
   /** Work that decides whether the session keeps its connections, or goes on at all. */
   pending: Promise<unknown> | null = null;
   readonly #tenant: Tenant;
-  readonly #tracker = new StateTracker();
+  readonly #tracker = new StateTracker(true);
   readonly #lines = new Map<string, Line>();
   readonly #opening = new Map<string, Promise<Line>>();
   /** What the datanodes get for `state` and `pid`. */
