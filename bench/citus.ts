@@ -85,7 +85,6 @@ export const bench: Bench = {
     }
 
     say('sums during transfers');
-    await clients.pgorbit.query('set pgorbit.consistent_reads = on');
     const transfers = new Transfers([shards.uri], 0);
     try {
       for (let round = 1; round <= rounds; round += 1) {

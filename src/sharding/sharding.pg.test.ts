@@ -8,7 +8,7 @@ import { command, suiteVersions, TestPostgres, VERSIONS } from '../wal/testing/p
 import { int32 } from '../wire/buffer.ts';
 import { query } from '../wire/frontend.ts';
 import { asOwner } from './citus/membership.ts';
-import { HOLD_COMMITS } from './citus/snapshot.ts';
+import { HOLD_COMMITS } from './citus/hold.ts';
 import { CitusUpkeep } from './citus/upkeep.ts';
 import { describeEngines } from './testing/engines.ts';
 import { finishTransactions } from './commit/recovery.ts';
@@ -19,7 +19,7 @@ import type { Connect } from './catalog/servers.ts';
 
 const NODES = ['dn1', 'dn2', 'dn3'];
 const ACCOUNTS = 60;
-/** With Citus, a session has to ask for consistent reads. */
+/** With Citus, this raises all transactions to REPEATABLE READ. */
 const CONSISTENT = { options: '-c pgorbit.consistent_reads=on' };
 
 const SHOP = `
@@ -709,7 +709,7 @@ describeEngines(suiteVersions(15), (engine, version) => {
     const writers = await Promise.all(
       [1, 2, 3, 4].map((i) => shards.connect({ port: ports[i % ports.length]! })),
     );
-    const reader = await shards.connect({ ...CONSISTENT, port: ports[0]! });
+    const reader = await shards.connect({ port: ports[0]! });
     let open = true;
     const writing = writers.map(async (writer, seed) => {
       for (let i = 0; open; i += 1) {

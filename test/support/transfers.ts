@@ -19,12 +19,8 @@ export const BANK = [
   `insert into accounts select i, 1, 0 from generate_series(1, ${ACCOUNTS}) i`,
 ];
 
-/** @param isConsistent whether to ask for consistent reads, which the default engine always gives */
-export async function connect(uri: string, isConsistent = false): Promise<Client> {
-  const client = new Client({
-    connectionString: uri,
-    options: `-c pgorbit.consistent_reads=${isConsistent}`,
-  });
+export async function connect(uri: string): Promise<Client> {
+  const client = new Client({ connectionString: uri });
   // The next query reports a lost connection.
   client.on('error', () => undefined);
   await client.connect();
@@ -116,7 +112,7 @@ export class Transfers {
     while (this.#going)
       try {
         await sleep(this.#pauseMs);
-        client ??= await connect(uris[next++ % uris.length]!, i === WRITERS);
+        client ??= await connect(uris[next++ % uris.length]!);
         await work(client);
         this.#rounds[i] += 1;
       } catch (error) {

@@ -3,14 +3,18 @@
  * statement for one key outside a transaction block goes directly to the datanode that has the key.
  * This is only an optimization: any node of Citus can query any shard.
  */
+import { quoteLiteral } from '../../engine/quote.ts';
+import type { Backend } from '../../router/servers/backend.ts';
 import type { SessionState } from '../../router/session/session-state.ts';
 import { PARSED_BYTES, traitsOf } from '../../router/sql/statement.ts';
 import type { Traits } from '../../router/sql/traits.ts';
-import { commandComplete } from '../../wire/backend.ts';
+import { commandComplete, noticeResponse } from '../../wire/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
 import { ALL_DEFINITIONS, CHANGED_DEFINITIONS } from '../catalog/extent.ts';
-import type { Effects } from '../plan/analysis.ts';
+import { takesSnapshot } from '../commit/snapshot.ts';
+import { keysOf, type Effects } from '../plan/analysis.ts';
+import { describe } from '../session/exchange.ts';
 import type { Context } from '../session/context.ts';
 import { Executor, type Engine, type Statement } from '../execute/executor.ts';
 import { isOldMap } from '../execute/old-map.ts';
@@ -21,7 +25,10 @@ import { runCitusCommand } from './distribute.ts';
 import { skipsExtension } from './extensions.ts';
 import { correctionOf, runCorrected } from './inserts.ts';
 import { Gate, type GateOptions } from './gate.ts';
-import { Snapshots } from './snapshot.ts';
+import { Hold, Pauses } from './hold.ts';
+import { leavesNothing, readsShards } from './reads.ts';
+import { refuseSecondNode } from './serializable.ts';
+import { Snapshots, type Locking } from './snapshot.ts';
 import { SqlText } from '../plan/sql-text.ts';
 import { checkSystemColumns, SYSTEM_COLUMN_NAME } from '../plan/system-columns.ts';
 import { parseStatement } from '../plan/tree.ts';
@@ -32,11 +39,13 @@ import { hasSettingsToPassOn, liftLimits, passOnSettings } from './settings.ts';
 export function citusEngine(options: GateOptions): Engine {
   const gate = new Gate(options);
   const snapshots = new Snapshots(options, gate);
+  const pauses = new Pauses(new Hold(options, gate));
   return {
     ready: (gtm) => gate.awaitSetUp(gtm),
-    executor: (context, view) => new CitusExecutor(context, view, gate, snapshots),
+    executor: (context, view) => new CitusExecutor(context, view, gate, snapshots, pauses),
     close: () => {
       snapshots.close();
+      pauses.close();
       return gate.close();
     },
   };
@@ -56,6 +65,14 @@ const NOT_DISTRIBUTED = {
   message: 'the table is not distributed, so its rows are stored on the gtm',
   hint: 'Use ALTER TABLE with DISTRIBUTE BY, or create_distributed_table().',
 };
+const NOT_HELD = noticeResponse({
+  severity: 'WARNING',
+  code: '01000',
+  message: 'the statement may have seen a transaction as committed on only some shards',
+  detail: 'Commits could not be held back for as long as it ran.',
+  hint: 'Use REPEATABLE READ, or run the statement outside a transaction block.',
+});
+const PROPAGATE_LOCKS = 'set local citus.enable_ddl_propagation';
 
 /** The analyses that have passed refuseRandomCopies(), for which literals do not matter. */
 const accepted = new WeakSet<Statement>();
@@ -63,19 +80,33 @@ const accepted = new WeakSet<Statement>();
 class CitusExecutor extends Executor {
   readonly #gate: Gate;
   readonly #snapshots: Snapshots;
-  /** Whether the open transaction has consistent snapshots. */
-  #isConsistent = false;
+  readonly #pauses: Pauses;
   /** The settings that the open transaction has passed on to the datanodes; null if none. */
   #passedOn: SessionState | null = null;
-  /** The first node on which the open transaction has written; null if none. */
+  /** Where the open transaction has first written: the gtm, or a datanode and a key. */
   #writer: string | null = null;
+  /** Whether the open transaction has executed TRUNCATE, and has declared a cursor on several shards. */
+  #truncates = false;
+  #hasCursor = false;
 
-  constructor(context: Context, view: SessionView, gate: Gate, snapshots: Snapshots) {
+  constructor(
+    context: Context,
+    view: SessionView,
+    gate: Gate,
+    snapshots: Snapshots,
+    pauses: Pauses,
+  ) {
     super(context, view);
     this.#gate = gate;
     this.#snapshots = snapshots;
+    this.#pauses = pauses;
+    const { transaction } = context;
+    transaction.finish = async () => {
+      if (transaction.isSerializable && transaction.snapshotMap !== null)
+        await refuseSecondNode(context, gate, this.#truncates);
+    };
     // On a datanode, Citus executes prepared statements faster without generic plans.
-    context.transaction.connections.datanodeDefaults = { plan_cache_mode: 'force_custom_plan' };
+    transaction.connections.datanodeDefaults = { plan_cache_mode: 'force_custom_plan' };
   }
 
   override explain(error: unknown): unknown {
@@ -93,16 +124,55 @@ class CitusExecutor extends Executor {
     if (gtm !== null && (kind === 'routed' || kind === 'planned')) gtm.isSpent = true;
   }
 
+  /** Whether an isolated transaction gets consistent snapshots. A serializable one depends on them. */
+  get #wantsSnapshots(): boolean {
+    return this.view.readsConsistently !== false || this.context.transaction.isSerializable;
+  }
+
+  override async takeSnapshot(text: string): Promise<void> {
+    if (!this.#wantsSnapshots) return;
+    const sql = new SqlText(text.slice(0, PARSED_BYTES));
+    // Citus would take the snapshots as soon as it sends LOCK to the datanodes.
+    if (sql.word(0) === 'lock' && sql.find(0, ';') === sql.tokens.length)
+      return this.#join({
+        before: async (gtm) => {
+          for (const one of [`${PROPAGATE_LOCKS} = off`, text, `${PROPAGATE_LOCKS} to default`])
+            await gtm.run(one);
+        },
+      });
+    // Before these, the session's settings are read with a query.
+    const isAfterQuery = this.view.isStale && /^(?:reset|show|notify|\w*listen)$/.test(sql.word(0));
+    // A rollback to a savepoint must not undo the settings that come with the snapshots.
+    if (takesSnapshot(text) || isAfterQuery || sql.word(0) === 'savepoint') await this.#join({});
+  }
+
+  /**
+   * Makes the gtm a part of the open transaction.
+   * @param locking null if the transaction is not to take its snapshots now
+   */
+  async #join(locking: Locking | null): Promise<void> {
+    const { transaction, database } = this.context;
+    const isNew = !transaction.has(GTM);
+    if (isNew) {
+      this.#passedOn = this.#writer = null;
+      this.#truncates = this.#hasCursor = false;
+    }
+    if (locking !== null) {
+      await this.#snapshots.take(transaction, database.tables.datanodes, locking);
+      transaction.snapshotMap = database.tables.map;
+    }
+    if (!isNew) return;
+    await transaction.on(GTM);
+    await liftLimits(transaction, this.view.limits);
+  }
+
   /** Gives the open transaction its snapshots and its settings on the datanodes, if it needs them. */
   override async prepareTransaction(writesOnGtm: boolean): Promise<void> {
-    const { transaction, database } = this.context;
+    const { transaction } = this.context;
     if (transaction.status !== 'T') return;
-    if (!transaction.has(GTM)) {
-      this.#passedOn = this.#writer = null;
-      this.#isConsistent = this.view.readsConsistently;
-      if (this.#isConsistent) await this.#snapshots.take(transaction, database.tables.datanodes);
-      await liftLimits(transaction, this.view.limits);
-    }
+    const isDue = writesOnGtm && transaction.awaitsSnapshot && this.#wantsSnapshots;
+    const isRaised = this.view.readsConsistently === true && !transaction.has(GTM);
+    await this.#join(isDue || isRaised ? {} : null);
     if (writesOnGtm) this.#noteWrite(GTM);
     const { state } = transaction;
     if (this.#passedOn === null ? !hasSettingsToPassOn(state) : this.#passedOn === state) return;
@@ -128,14 +198,25 @@ class CitusExecutor extends Executor {
     const writes = this.#mayWrite(request, statement);
     if (writes && (statement.kind === 'execute' || statement.kind === 'refused'))
       this.expectDraws(this.#drawsOfUnknown(request, statement), request);
+    const key = owner === null ? null : onlyKeyOf(statement, request);
+    const isGuarded = view.readsConsistently === null && transaction.snapshotMap === null;
+    const readsSeveral = isGuarded && key === null && (await this.#readsShards(request, statement));
+    // The gtm delivers a notification before the datanodes have committed.
+    if (isGuarded && view.isListening && nodes.length > 0 && !readsSeveral)
+      await this.#pauses.run(nodes, () => Promise.resolve());
     if (transaction.status !== 'I') {
+      if (readsSeveral && this.#mayReadApart(request, statement))
+        return this.#readApart(request, statement);
       await this.prepareTransaction(false);
-      if (view.readsConsistently && !this.#isConsistent && nodes.length > 0)
+      if (view.readsConsistently === true && transaction.snapshotMap === null && nodes.length > 0)
         throw new ClientError(
           '25001',
           'pgorbit.consistent_reads must be set before the transaction begins',
         );
-      if (writes) this.#noteWrite(isLocal ? GTM : owner);
+      if (writes)
+        this.#noteWrite(isLocal && !runsCodeOnGtm(statement) ? GTM : key && `${owner} ${key}`);
+      if (statement.kind === 'define') this.#truncates ||= firstWord(request) === 'truncate';
+      if (readsSeveral) return this.#betweenCommits(request, statement);
       return correction === null
         ? this.#onGtm(request, statement)
         : this.described(request, (text, description) =>
@@ -143,14 +224,76 @@ class CitusExecutor extends Executor {
           );
     }
     try {
-      return await (owner !== null && this.#mayGoDirectly(statement)
+      const isIsolated =
+        readsSeveral ||
+        transaction.isSerializable ||
+        (isGuarded && transaction.isIsolatedByDefault && key === null && !isLocal);
+      return await (owner !== null && !isIsolated && this.#mayGoDirectly(statement)
         ? this.#onDatanode(owner, request, statement)
-        : this.#aloneOnGtm(request, statement, writes && owner === null));
+        : this.#aloneOnGtm(request, statement, writes && owner === null, isIsolated));
     } catch (error) {
       // Outside a transaction block, the datanode may have committed before it was lost.
       const isUnknown = writes && error instanceof UpstreamError && hasLostNode(error.error);
       throw isUnknown ? new UpstreamError(GTM, outcomeUnknown(error.error)) : error;
     }
+  }
+
+  /** Like readsShards(), but it looks into EXECUTE and FETCH. */
+  async #readsShards(request: Request, statement: Statement): Promise<boolean> {
+    const { analyst } = this.view;
+    const { transaction } = this.context;
+    if (statement.kind === 'gtm' && this.#hasCursor && transaction.has(GTM))
+      if (/^(?:fetch|move)$/.test(firstWord(request))) return true;
+    if (statement.kind !== 'execute')
+      return readsShards(request.sample ?? request.text, statement, analyst.tables.routines);
+    const { backend: gtm } = await transaction.reach(GTM);
+    const [[source] = []] = await gtm.run(
+      `select statement from pg_catalog.pg_prepared_statements
+      where name operator(pg_catalog.=) ${quoteLiteral(statement.statement.name!)}`,
+    );
+    if (source == null) return false;
+    const sql = new SqlText(source);
+    const text = sql.slice(sql.word(0) === 'prepare' ? sql.find(0, 'as') + 1 : 0);
+    return readsShards(text, analyst.analyse(text), analyst.tables.routines);
+  }
+
+  /** Whether a read in a transaction block can have a transaction of its own. */
+  #mayReadApart({ text, maxRows }: Request, statement: Statement): boolean {
+    return (
+      this.context.transaction.isEmpty &&
+      maxRows === 0 &&
+      leavesNothing(statement, traitsIn(text), this.view.analyst.tables.routines)
+    );
+  }
+
+  /** Reads with snapshots that the rest of the transaction does not keep, so no commit has to wait. */
+  async #readApart(request: Request, statement: Statement): Promise<Buffer> {
+    const { transaction } = this.context;
+    const { modes } = transaction;
+    try {
+      await this.#join({ within: lockingFor(request) });
+      const end = await this.execute(request, statement);
+      await transaction.restart();
+      return end;
+    } finally {
+      transaction.modes = modes;
+    }
+  }
+
+  /** Reads in a READ COMMITTED transaction, while commits wait. */
+  async #betweenCommits(request: Request, statement: Statement): Promise<Buffer> {
+    const { transaction, database, write } = this.context;
+    // Citus reads the shards at the first FETCH.
+    if (firstWord(request) === 'declare') {
+      this.#hasCursor = true;
+      return this.#onGtm(request, statement);
+    }
+    await lockingFor(request)((await transaction.on(GTM)).backend);
+    const [end, wereHeld] = await this.#pauses.run(database.tables.datanodes, () =>
+      this.#onGtm(request, statement),
+    );
+    if (!wereHeld) write(NOT_HELD);
+    return end;
   }
 
   /** Refuses statements to which Citus would give wrong answers. */
@@ -200,16 +343,17 @@ class CitusExecutor extends Executor {
   /**
    * Forces a two-phase commit if the transaction may write on several nodes. Citus would commit in
    * one phase, and so not atomically, if the second node is the gtm or a datanode read earlier.
-   * @param node null if the statement may write on any node
+   * So does a second key, because readers can only hold back a commit in two phases.
+   * @param place as for #writer; null if the statement may write anywhere
    */
-  #noteWrite(node: string | null): void {
-    this.#writer ??= node;
-    if (node === null || node !== this.#writer)
+  #noteWrite(place: string | null): void {
+    this.#writer ??= place;
+    if (place === null || place !== this.#writer)
       this.context.transaction.beforeCommit = USE_TWO_PHASES;
   }
 
   /**
-   * Whether the statement can bypass the gtm. With consistent reads it may use only one shard,
+   * Whether the statement can bypass the gtm. With pgorbit.consistent_reads = on it may use only one shard,
    * because two shards on one datanode may commit at different moments. Nor may the session listen,
    * because the gtm can deliver a notification before the datanodes have committed.
    */
@@ -217,7 +361,8 @@ class CitusExecutor extends Executor {
     return (
       statement.kind === 'routed' &&
       !statement.hasUserTypes &&
-      (!this.view.readsConsistently || (statement.pins.length === 1 && !this.view.isListening))
+      (this.view.readsConsistently !== true ||
+        (statement.pins.length === 1 && !this.view.isListening))
     );
   }
 
@@ -230,18 +375,28 @@ class CitusExecutor extends Executor {
         isOldMap(error) || (error instanceof UpstreamError && ONLY_ON_GTM.test(error.state));
       const rest = isRefused ? this.answer.rest(request) : null;
       if (rest === null) throw error;
-      return this.#aloneOnGtm(rest, statement, false);
+      return this.#aloneOnGtm(rest, statement, false, false);
     }
   }
 
   /** Executes an autocommit statement on the gtm, in a transaction block if it needs one. */
-  #aloneOnGtm(request: Request, statement: Statement, writesAnywhere: boolean): Promise<Buffer> {
+  #aloneOnGtm(
+    request: Request,
+    statement: Statement,
+    writesAnywhere: boolean,
+    isIsolated: boolean,
+  ): Promise<Buffer> {
     const { transaction } = this.context;
     const needsBlock =
-      writesAnywhere || this.view.readsConsistently || hasSettingsToPassOn(transaction.state);
-    return needsBlock && usesRows(request, statement)
-      ? transaction.within(() => this.execute(request, statement))
-      : this.#onGtm(request, statement);
+      writesAnywhere ||
+      isIsolated ||
+      this.view.readsConsistently === true ||
+      hasSettingsToPassOn(transaction.state);
+    if (!needsBlock || !usesRows(request, statement)) return this.#onGtm(request, statement);
+    return transaction.within(async () => {
+      if (isIsolated) await this.#join({ within: lockingFor(request) });
+      return this.execute(request, statement);
+    });
   }
 
   async #onGtm(request: Request, statement: Statement): Promise<Buffer> {
@@ -263,7 +418,7 @@ class CitusExecutor extends Executor {
       ? this.onGtm(request, { ...statement, writes: true })
       : this.forward(GTM, request, true));
     // The statement may be LISTEN or UNLISTEN.
-    if (kind === 'gtm' && view.readsConsistently && traitsIn(text).leavesState) view.changed();
+    if (kind === 'gtm' && /listen/i.test(text)) view.changed();
     // The gtm found a table that the cached definitions lack, perhaps created by a function.
     if (kind === 'refused' && statement.error.report('ERROR').code === '42P01')
       view.announceAtEnd(CHANGED_DEFINITIONS);
@@ -276,18 +431,38 @@ class CitusExecutor extends Executor {
 const readsOnlyCopies = (statement: Statement): boolean =>
   statement.kind === 'routed' && statement.pins.length === 0;
 
+/** The triggers of a table on the gtm can change distributed tables. */
+const runsCodeOnGtm = (statement: Statement): boolean =>
+  statement.kind === 'gtm' && statement.writes && statement.runsCode;
+
+/** Returns the key of a statement that has been routed to a datanode, or null if it has several. */
+function onlyKeyOf(statement: Statement, request: Request): string | null {
+  const keys = new Set(statement.kind === 'routed' ? keysOf(statement.pins, request) : []);
+  return keys.size === 1 ? JSON.stringify([...keys]) : null;
+}
+
+/** Parsing a statement locks its tables. A snapshot from before that would miss their rows after TRUNCATE. */
+const lockingFor =
+  ({ text, types }: Request) =>
+  (gtm: Backend): Promise<unknown> =>
+    describe(gtm, text, types);
+
+const firstWord = ({ text }: Request): string => new SqlText(text.slice(0, PARSED_BYTES)).word(0);
+
 const traitsIn = (text: string): Traits => traitsOf(text.length > PARSED_BYTES ? null : text);
 
 const placesRows = (text: string): boolean =>
   traitsIn(text).functions.some((name) => PLACES_ROWS.test(name));
 
 /** Whether a statement may use the rows of distributed tables, and can run in a transaction block. */
-function usesRows({ text }: Request, { kind }: Statement): boolean {
+function usesRows({ text }: Request, statement: Statement): boolean {
+  const { kind } = statement;
+  const isLocal = kind === 'gtm' && !runsCodeOnGtm(statement);
   const sql = new SqlText(text.slice(0, PARSED_BYTES));
   if (sql.word(0) === 'create')
     return /^(?:\(|select|with|table|execute)$/.test(sql.word(sql.find(0, 'as') + 1));
   return (
-    sql.word(0) === 'refresh' ||
-    (kind !== 'gtm' && kind !== 'cluster' && USES_ROWS.test(sql.word(0)) && !placesRows(text))
+    /^(?:refresh|truncate)$/.test(sql.word(0)) ||
+    (!isLocal && kind !== 'cluster' && USES_ROWS.test(sql.word(0)) && !placesRows(text))
   );
 }

@@ -86,6 +86,11 @@ export class Gate {
     return rows.map(([gid]) => gid!);
   }
 
+  /** Runs a query in this database on a node. */
+  async ask(node: string, sql: string): ReturnType<Backend['run']> {
+    return (await this.#reach(node, this.#options.database)).run(sql);
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true;
     for (const one of await Promise.allSettled(this.#connections.values()))
@@ -116,18 +121,21 @@ export class Gate {
     }
   }
 
-  #reach(node: string): Promise<Backend> {
-    const { connect, database } = this.#options;
-    const open = (): Promise<Backend> => connect(node, node === GTM ? database : 'postgres');
+  #reach(
+    node: string,
+    database = node === GTM ? this.#options.database : 'postgres',
+  ): Promise<Backend> {
+    const key = `${node} ${database}`;
+    const open = (): Promise<Backend> => this.#options.connect(node, database);
     const reuse = (backend: Backend): Backend | Promise<Backend> => {
       if (!backend.closed && !backend.retired) return backend;
       backend.close();
       return open();
     };
-    const next = this.#connections.get(node)?.then(reuse) ?? open();
-    this.#connections.set(node, next);
+    const next = this.#connections.get(key)?.then(reuse) ?? open();
+    this.#connections.set(key, next);
     return next.catch((error: unknown) => {
-      if (this.#connections.get(node) === next) this.#connections.delete(node);
+      if (this.#connections.get(key) === next) this.#connections.delete(key);
       throw error;
     });
   }

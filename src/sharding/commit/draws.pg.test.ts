@@ -116,7 +116,9 @@ describeEngines(suiteVersions(18), (engine, version) => {
     const answer = client.query(way.at(-1)!).then(() => (isAnswered = true));
     await gtm.until(WAITING, '1');
     expect(isAnswered).toBe(false);
-    expect(await value(await session(), 'select count(*)::int from invoices')).toBe(1);
+    // With Citus, a read of several shards would wait for the commit.
+    const count = 'select count(*)::int from invoices where tenant = 1';
+    expect(await value(await session(), count)).toBe(1);
     await regain();
     await answer;
   });

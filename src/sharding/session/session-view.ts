@@ -62,8 +62,8 @@ const merged = (all: readonly Findings[]): Findings => ({
 });
 
 export class SessionView {
-  /** The setting pgorbit.consistent_reads, which matters only with Citus. */
-  readsConsistently = false;
+  /** The setting pgorbit.consistent_reads, which matters only with Citus; null if it is not set. */
+  readsConsistently: boolean | null = null;
   /** Whether the session listens for notifications. */
   isListening = false;
   /** Whether client_min_messages lets notices through. */
@@ -407,7 +407,7 @@ export class SessionView {
     this.#hasArrayNulls = nulls === 'on';
     this.#hasStandardStrings = gtm.parameters.get('standard_conforming_strings') === 'on';
     this.#usesUtf8 = /^(?:UTF8|UNICODE|SQL_ASCII)$/.test(gtm.parameters.get('client_encoding')!);
-    this.readsConsistently = !isOff(consistent || 'off');
+    this.readsConsistently = consistent ? !isOff(consistent) : null;
     this.isListening = listens === 't';
     this.showsNotices = level !== 'warning' && level !== 'error';
     this.#analyst = null;

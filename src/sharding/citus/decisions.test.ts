@@ -1,0 +1,82 @@
+import { beforeAll, expect, it } from 'vitest';
+import { loadParser } from '../../router/sql/statement.ts';
+import { Routines } from '../catalog/routines.ts';
+import type { Analysis } from '../plan/analysis.ts';
+import { readsShards } from './reads.ts';
+import { nodesThatCount, type TableLocks } from './serializable.ts';
+
+beforeAll(() => loadParser());
+
+const BODIES = {
+  total: 'select sum(n) from t',
+  outer_total: 'begin return total(); end',
+  bump: 'update t set n = n + 1',
+  guarded: 'begin perform pg_advisory_xact_lock(1); return total(); end',
+  locked: 'select n from t for key share',
+  plain: 'select 1',
+};
+const routines = new Routines(
+  Object.entries(BODIES).map(([name, body]) => ({
+    name,
+    body,
+    immutable: false,
+    usesNoTables: false,
+  })),
+  {
+    relations: new Set(),
+    immutable: new Set(),
+    volatile: new Set(['random', 'pg_advisory_xact_lock', 'create_distributed_table']),
+    unary: new Set(),
+  },
+  (name) => name === 't',
+  () => [],
+);
+
+it.each([
+  ['select sum(n), random() from t', true],
+  ['select outer_total()', true],
+  ['copy t to stdout', true],
+  ['create table x as table t', true],
+  ['declare c cursor for table t', true],
+  ['refresh materialized view m', true],
+  ['refresh materialized view concurrently m', false],
+  ['copy t from stdin', false],
+  ['select from t for update', false],
+  ['with gone as (delete from t returning *) table gone', false],
+  ['insert into x table t', false],
+  ['select bump() from t', false],
+  ['select guarded()', false],
+  ['select locked()', false],
+  ['select plain()', false],
+  ["select create_distributed_table('x', 'id') from t", false],
+])('knows whether "%s" only reads shards', (text, expected) => {
+  const analysis: Analysis = { kind: 'planned', runsCode: false, time: null, draws: null };
+  expect(readsShards(text, analysis, routines)).toBe(expected);
+});
+
+const held = (node: string, modes: string, others: Partial<TableLocks> = {}): TableLocks => ({
+  node,
+  pid: '1',
+  modes: modes.split(' ').map((mode) => `${mode}Lock`),
+  isReplicated: false,
+  ...others,
+});
+
+it.each([
+  ['a read that was rolled back', held('dn2', 'SIRead'), true],
+  ['a read with a safe snapshot', held('dn2', 'AccessShare'), true],
+  ['a write of a replicated table', held('dn2', 'RowExclusive', { isReplicated: true }), true],
+  ['a write after DDL', held('dn2', 'AccessExclusive RowExclusive'), true],
+  ['a read after LOCK on the gtm', held('gtm', 'AccessExclusive AccessShare SIRead'), true],
+  ['a second process', held('dn1', 'AccessShare', { pid: '2' }), true],
+  ['a second shard', held('dn1', 'AccessShare SIRead'), false],
+  ['a read of a replicated table', held('gtm', 'SIRead', { isReplicated: true }), false],
+  ['DDL', held('dn2', 'AccessExclusive AccessShare SIRead'), false],
+])('knows whether %s counts in a serializable transaction', (_, locks, counts) => {
+  expect(nodesThatCount([held('dn1', 'RowExclusive'), locks], false)).toHaveLength(counts ? 2 : 1);
+});
+
+it('counts TRUNCATE in a serializable transaction', () => {
+  const locks = [held('dn1', 'AccessExclusive'), held('dn2', 'AccessExclusive')];
+  expect(nodesThatCount(locks, true)).toEqual(['dn1', 'dn2']);
+});
