@@ -2,6 +2,8 @@ import { beforeAll, expect, it } from 'vitest';
 import { loadParser } from '../../router/sql/statement.ts';
 import { Routines } from '../catalog/routines.ts';
 import type { Analysis } from '../plan/analysis.ts';
+import { fitsInBlock, refuseOwnCommits } from './procedures.ts';
+import { assignments } from './settings.ts';
 import { readsShards } from './reads.ts';
 import { nodesThatCount, type TableLocks } from './serializable.ts';
 
@@ -14,6 +16,8 @@ const BODIES = {
   guarded: 'begin perform pg_advisory_xact_lock(1); return total(); end',
   locked: 'select n from t for key share',
   plain: 'select 1',
+  batches: 'begin loop perform bump(); commit; end loop; end',
+  in_c: '',
 };
 const routines = new Routines(
   Object.entries(BODIES).map(([name, body]) => ({
@@ -79,4 +83,34 @@ it.each([
 it('counts TRUNCATE in a serializable transaction', () => {
   const locks = [held('dn1', 'AccessExclusive'), held('dn2', 'AccessExclusive')];
   expect(nodesThatCount(locks, true)).toEqual(['dn1', 'dn2']);
+});
+
+it.each([
+  ['call bump()', 'block'],
+  ['do $$ begin create temp table x () on commit drop; delete from t; end $$', 'block'],
+  ['do $$ begin delete from t; /* commit; */ end $$', 'block'],
+  ['call public.in_c()', 'alone'],
+  ['do $$ begin perform total(); commit; end $$', 'alone'],
+  ['do $$ begin delete from own; commit and chain; end $$', 'alone'],
+  ['do $$ begin delete from t; perform pgxc_use_two_phases(); commit; end $$', 'alone'],
+  ['call batches()', 'refused'],
+  ['do $$ begin rollback; delete from t; end $$', 'refused'],
+])('knows whether "%s" gets a transaction block', (text, outcome) => {
+  const check = (): void => refuseOwnCommits(text, routines, false);
+  expect(fitsInBlock(text, routines)).toBe(outcome === 'block');
+  if (outcome === 'refused') expect(check).toThrow('only a part');
+  else expect(check).not.toThrow();
+});
+
+it('refuses serializable code that reads distributed tables and commits', () => {
+  const text = 'do $$ begin perform total(); commit; end $$';
+  expect(() => refuseOwnCommits(text, routines, true)).toThrow('serializable');
+});
+
+it('passes on the settings that shape values, and takes back those that are reset', () => {
+  const settings = { search_path: '"$user", Shop,"a""B"', work_mem: '64', 'citus.a': '1' };
+  expect(assignments(settings, { 'app.tenant': '1' })).toEqual([
+    'set local "app.tenant" = default',
+    `set local "search_path" = '$user', 'shop', 'a"B'`,
+  ]);
 });

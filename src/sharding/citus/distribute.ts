@@ -4,6 +4,7 @@ import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
 import { commandComplete } from '../../wire/backend.ts';
 import { runOn } from '../execute/answers.ts';
 import { isSkipped, markBarrier, runClusterCommand } from '../execute/cluster.ts';
+import { logSequences } from '../execute/unlogged-sequences.ts';
 import type { Context } from '../session/context.ts';
 import { ALL_AS_TEXT } from '../session/exchange.ts';
 import { GTM, notSupported } from '../nodes.ts';
@@ -77,9 +78,9 @@ async function createTable(
   const end = await runOn(GTM, sql, ALL_AS_TEXT, { ...context, write }, true);
   await onGtm(`${setting} to default`, context);
   if (wasSkipped) return end;
-  const [statement] = Object.values(parseStatement(sql)) as [
-    { relation?: RangeVar; into?: IntoClause },
-  ];
+  const parsed = parseStatement(sql);
+  await logSequences((await context.transaction.on(GTM)).backend, parsed, sql);
+  const [statement] = Object.values(parsed) as [{ relation?: RangeVar; into?: IntoClause }];
   const { schemaname, relname } = statement.relation ?? statement.into!.rel!;
   const schema = schemaname ?? context.analyst().path.schemas[0]!;
   await distribute(`${quoteIdent(schema)}.${quoteIdent(relname!)}`, clause, context);

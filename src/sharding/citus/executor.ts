@@ -17,6 +17,8 @@ import { keysOf, type Effects } from '../plan/analysis.ts';
 import { describe } from '../session/exchange.ts';
 import type { Context } from '../session/context.ts';
 import { Executor, type Engine, type Statement } from '../execute/executor.ts';
+import { logSequences } from '../execute/unlogged-sequences.ts';
+import type { Routines } from '../catalog/routines.ts';
 import { isOldMap } from '../execute/old-map.ts';
 import type { Request } from '../session/request.ts';
 import type { SessionView } from '../session/session-view.ts';
@@ -26,15 +28,23 @@ import { skipsExtension } from './extensions.ts';
 import { correctionOf, runCorrected } from './inserts.ts';
 import { Gate, type GateOptions } from './gate.ts';
 import { Hold, Pauses } from './hold.ts';
+import { fitsInBlock, refuseOwnCommits } from './procedures.ts';
 import { leavesNothing, readsShards } from './reads.ts';
 import { refuseSecondNode } from './serializable.ts';
 import { Snapshots, type Locking } from './snapshot.ts';
 import { SqlText } from '../plan/sql-text.ts';
 import { checkSystemColumns, SYSTEM_COLUMN_NAME } from '../plan/system-columns.ts';
-import { parseStatement } from '../plan/tree.ts';
-import { refuseRandomCopies, refuseWrongAnswers, refuseWrongDefinitions } from './wrong-answers.ts';
+import { parseStatement, tryParse } from '../plan/tree.ts';
+import {
+  refuseRandomCopies,
+  refuseSettingsOnShards,
+  refuseTableOids,
+  refuseWrongAnswers,
+  refuseWrongViews,
+  refuseWrongDefinitions,
+} from './wrong-answers.ts';
 import { hasLostNode, outcomeUnknown, translate } from './errors.ts';
-import { hasSettingsToPassOn, liftLimits, passOnSettings } from './settings.ts';
+import { hasSettingsToPassOn, liftLimits, passOnSettings, SHAPING_VALUES } from './settings.ts';
 
 export function citusEngine(options: GateOptions): Engine {
   const gate = new Gate(options);
@@ -56,9 +66,12 @@ const PLACES_ROWS =
   /distribute|^create_reference_table$|_shard_placement$|rebalance|drain_node|split_shard|isolate_tenant/;
 /** The SQLSTATE classes with which a datanode refuses a role or an object that only the gtm has. */
 const ONLY_ON_GTM = /^(?:0A|28|3D|3F|42|22023)/;
-/** The first words of statements that use rows. Omits CALL and DO, which may need to commit. */
+/** The first words of statements that use rows. */
 const USES_ROWS =
   /^(?:\(|select|with|table|values|insert|update|delete|merge|copy|explain|execute|declare)$/;
+const RUNS_CODE = /^(?:call|do)$/;
+/** DDL that may compute values on the datanodes, or leave an unlogged sequence. */
+const DEFINES_ROWS = /^(?:alter table|create (?:unique )?index)\b|^(?:create|alter) .*\bunlogged\b/;
 const USE_TWO_PHASES = 'select pg_catalog.pgxc_use_two_phases();';
 const STAYS_ON_GTM = /^\s*create\s+(?:unlogged\s+)?table\s(?!\s*if\s|[^]*\bpartition\s+of\b)/i;
 const NOT_DISTRIBUTED = {
@@ -74,7 +87,7 @@ const NOT_HELD = noticeResponse({
 });
 const PROPAGATE_LOCKS = 'set local citus.enable_ddl_propagation';
 
-/** The analyses that have passed refuseRandomCopies(), for which literals do not matter. */
+/** The analyses that have passed the checks for which literals do not matter. */
 const accepted = new WeakSet<Statement>();
 
 class CitusExecutor extends Executor {
@@ -100,6 +113,7 @@ class CitusExecutor extends Executor {
     this.#gate = gate;
     this.#snapshots = snapshots;
     this.#pauses = pauses;
+    view.loginSettings = SHAPING_VALUES;
     const { transaction } = context;
     transaction.finish = async () => {
       if (transaction.isSerializable && transaction.snapshotMap !== null)
@@ -176,7 +190,7 @@ class CitusExecutor extends Executor {
     if (writesOnGtm) this.#noteWrite(GTM);
     const { state } = transaction;
     if (this.#passedOn === null ? !hasSettingsToPassOn(state) : this.#passedOn === state) return;
-    await passOnSettings(transaction);
+    await passOnSettings(transaction, this.#passedOn);
     this.#passedOn = state;
   }
 
@@ -305,12 +319,15 @@ class CitusExecutor extends Executor {
         'Citus would change values with this DateStyle or extra_float_digits',
         'Set DateStyle to ISO, and extra_float_digits to 1 or more.',
       );
+    if (kind === 'planned' || kind === 'routed') refuseTableOids(text, this.view.analyst);
     if (kind !== 'planned') return;
     refuseWrongAnswers(text, this.view.analyst);
     if (SYSTEM_COLUMN_NAME.test(text))
       checkSystemColumns(text, parseStatement(text), this.view.analyst);
-    if (!accepted.has(statement) && /\b(?:from|table)\b|^\s*merge/i.test(text))
+    if (!accepted.has(statement) && /\b(?:from|table)\b|^\s*merge/i.test(text)) {
       refuseRandomCopies(text, this.view.analyst);
+      refuseWrongViews(text, this.view.analyst);
+    }
     accepted.add(statement);
   }
 
@@ -392,7 +409,11 @@ class CitusExecutor extends Executor {
       isIsolated ||
       this.view.readsConsistently === true ||
       hasSettingsToPassOn(transaction.state);
-    if (!needsBlock || !usesRows(request, statement)) return this.#onGtm(request, statement);
+    const { routines } = this.view.analyst.tables;
+    if (RUNS_CODE.test(firstWord(request)))
+      refuseOwnCommits(request.text, routines, transaction.isSerializable);
+    if (!needsBlock || !usesRows(request, statement, routines))
+      return this.#onGtm(request, statement);
     return transaction.within(async () => {
       if (isIsolated) await this.#join({ within: lockingFor(request) });
       return this.execute(request, statement);
@@ -403,7 +424,14 @@ class CitusExecutor extends Executor {
     const { context, view } = this;
     const { text } = request;
     const { kind } = statement;
-    if (kind === 'define' || kind === 'maintain') await refuseWrongDefinitions(text, context);
+    if (
+      kind === 'define' ||
+      kind === 'maintain' ||
+      (kind === 'refused' && firstWord(request) === 'do')
+    )
+      await refuseWrongDefinitions(text, context);
+    if (kind === 'planned' || (kind === 'routed' && statement.pins.length > 0))
+      refuseSettingsOnShards(request.sample ?? text, view.analyst);
     if (kind === 'routed') return this.forward(GTM, request, true);
     if (kind === 'define' && (await skipsExtension(text, context)))
       return Buffer.concat([request.opening(null), commandComplete('CREATE EXTENSION')]);
@@ -417,6 +445,11 @@ class CitusExecutor extends Executor {
     const end = await (kind === 'gtm'
       ? this.onGtm(request, { ...statement, writes: true })
       : this.forward(GTM, request, true));
+    const { transaction } = context;
+    const mayUnlog =
+      /unlogged|serial|identity/i.test(text) && /^(?:create|alter|do)$/.test(firstWord(request));
+    const parsed = mayUnlog && transaction.has(GTM) ? tryParse(text) : null;
+    if (parsed != null) await logSequences((await transaction.on(GTM)).backend, parsed, text);
     // The statement may be LISTEN or UNLISTEN.
     if (kind === 'gtm' && /listen/i.test(text)) view.changed();
     // The gtm found a table that the cached definitions lack, perhaps created by a function.
@@ -455,10 +488,13 @@ const placesRows = (text: string): boolean =>
   traitsIn(text).functions.some((name) => PLACES_ROWS.test(name));
 
 /** Whether a statement may use the rows of distributed tables, and can run in a transaction block. */
-function usesRows({ text }: Request, statement: Statement): boolean {
+function usesRows({ text }: Request, statement: Statement, routines: Routines): boolean {
   const { kind } = statement;
   const isLocal = kind === 'gtm' && !runsCodeOnGtm(statement);
   const sql = new SqlText(text.slice(0, PARSED_BYTES));
+  if (RUNS_CODE.test(sql.word(0))) return fitsInBlock(text, routines);
+  if (kind === 'define' && DEFINES_ROWS.test(sql.tokens.map(({ word }) => word).join(' ')))
+    return true;
   if (sql.word(0) === 'create')
     return /^(?:\(|select|with|table|execute)$/.test(sql.word(sql.find(0, 'as') + 1));
   return (

@@ -234,4 +234,84 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
     await first.query('commit');
     expect(await failure(second.query('commit'))).toBe('40001');
   });
+
+  it('commits DO on all datanodes or on none, or refuses it', async () => {
+    await client.query(
+      'create table once (n int unique deferrable initially deferred) distribute by hash (n)',
+    );
+    const block = (end: string): string =>
+      withKeys(
+        `do $$ begin perform from t; ${WRITE_A}; ${WRITE_B}; insert into once values (:b), (:b); ${end} end $$`,
+      );
+    expect(await failure(client.query(block('')))).toBe('23505');
+    expect(await failure(client.query(block('commit;')))).toBe('0A000');
+    expect(await value(client, SUM)).toBe(0);
+    await client.query('do $$ begin insert into own values (1); commit; end $$');
+    expect(await value(client, 'table own')).toBe(1);
+  });
+
+  it.each([
+    ['datestyle', 'iso, dmy', "('01/02/2000' || left(id::text, 0))::date::text", '2000-02-01'],
+    ['intervalstyle', 'iso_8601', 'make_interval(days => n + 1)::text', 'P1D'],
+    ['bytea_output', 'escape', 'chr(65 + n)::bytea::text', 'A'],
+    [
+      'default_text_search_config',
+      'simple',
+      "to_tsvector('cats' || left(id::text, 0))::text",
+      "'cats':1",
+    ],
+    [
+      'search_path',
+      '"$user", public, "A b"',
+      "current_setting('search_path' || left(id::text, 0))",
+      '"$user", public, "A b"',
+    ],
+  ])('gives the datanodes the setting %s', async (name, setting, expression, expected) => {
+    const read = (one: Client): Promise<unknown> => value(one, `select max(${expression}) from t`);
+    const byLogin = await shards.connect({
+      options: `-c ${name}=${setting.replaceAll(' ', '\\ ')}`,
+    });
+    onTestFinished(() => byLogin.end());
+    expect(await read(byLogin)).toBe(expected);
+    const usual = await read(client);
+    const one = await session(
+      `select set_config('${name}', '${setting}', false)`,
+      'begin',
+      'select now()',
+    );
+    expect(await read(one)).toBe(expected);
+    await one.query(`reset ${name}`);
+    expect(await read(one)).toBe(usual);
+  });
+
+  it("computes a new column with the session's settings", async () => {
+    await session('set datestyle = dmy', "alter table r add day date default '01/02/2000'");
+    const day = withKeys('select day::text from t, r where t.id = :a');
+    expect(await value(client, day)).toBe('2000-02-01');
+    await client.query('alter table r drop day');
+  });
+
+  it.each(
+    ways([
+      ['select tableoid from t'],
+      ['select x.tableoid from t x where id = 1'],
+      ["select set_config('app.n', n::text, false) from t where id = 1"],
+      [
+        'create view nulls as select b.id, count(*) from t a left join t b on b.id = a.id and b.n = 1 group by 1',
+        'table nulls',
+      ],
+      ['do $$ begin alter table r add drawn float8 default random(); end $$'],
+    ]),
+  )('refuses what Citus would get wrong: %s', async (_, way) => {
+    const one = await session(...way.slice(0, -1));
+    expect(await failure(one.query(way.at(-1)!))).toBe('0A000');
+  });
+
+  it('accepts tableoid of a table on the gtm, and a setting from a replicated table', async () => {
+    const sql = 'select own.tableoid::regclass::text from own, r';
+    await client.query('insert into own values (1)');
+    expect(await value(client, sql)).toBe('own');
+    const one = await session("select set_config('app.n', n::text, false) from r");
+    expect(await value(one, 'show app.n')).toBe('0');
+  });
 });

@@ -1,6 +1,7 @@
 /** Refuses statements to which Citus 13 and 14 are known to give wrong answers without an error. */
-import type { IndexElem, Node, ResTarget, SelectStmt } from 'libpg-query';
+import type { IndexElem, Node, RangeVar, ResTarget, SelectStmt } from 'libpg-query';
 import { fullName, isReplicated } from '../catalog/tables.ts';
+import { definitionsOf } from '../plan/code-block.ts';
 import { computedColumns } from '../plan/definition-scope.ts';
 import { targetOf } from '../plan/plan.ts';
 import type { Context } from '../session/context.ts';
@@ -14,16 +15,61 @@ import { lastName, parseStatement, walk, type Uses } from '../plan/tree.ts';
 
 /** A statement without these keywords is not affected, and need not be parsed. */
 const SUSPECT = /\b(?:with|left|right|full)\b/i;
+const SETS = /\b(?:set_config|set_limit)\b/i;
 
 /** @param text a statement on several shards. @throws ClientError 0A000 */
 export function refuseWrongAnswers(text: string, scope: Scope): void {
   if (!SUSPECT.test(text)) return;
   const statement = parseStatement(text);
   refuseSeenChanges(new SqlText(text), statement, scope);
+  searchNullGroups(statement, scope);
+}
+
+function searchNullGroups(statement: Node, scope: Scope): void {
   const { relations } = inspect(statement, scope);
   walk([statement], (_, fields) => {
     if ('fromClause' in fields) refuseNullGroups(fields as SelectStmt, relations);
   });
+}
+
+/** Like refuseWrongAnswers(), for the views that a statement reads. Literals do not matter here. */
+export function refuseWrongViews(text: string, scope: Scope): void {
+  for (const { definition } of inspect(parseStatement(text), scope).relations.values()) {
+    if (definition == null) continue;
+    searchNullGroups(parseStatement(definition), scope);
+    refuseWrongViews(definition, scope);
+  }
+}
+
+/** @throws ClientError 0A000 if the statement would get the OID of a shard, which means nothing elsewhere */
+export function refuseTableOids(text: string, scope: Scope): void {
+  if (!/tableoid/i.test(text)) return;
+  const statement = parseStatement(text);
+  const relations = [...inspect(statement, scope).relations];
+  walk([statement], (kind, { fields }) => {
+    if (kind !== 'ColumnRef' || lastName(fields as Node[]) !== 'tableoid') return;
+    const qualifier = lastName((fields as Node[]).slice(0, -1));
+    const isMeant = ({ alias, relname }: RangeVar): boolean =>
+      qualifier === '' || qualifier === (alias?.aliasname ?? relname);
+    if (relations.some(([node, { kind: its }]) => its === 'table' && isMeant(node)))
+      throw notSupported(
+        'Citus would return the OID of a shard as tableoid',
+        'Tell the partitions apart by the partition key.',
+      );
+  });
+}
+
+/** @throws ClientError 0A000 if Citus may change a setting on a datanode instead of the gtm */
+export function refuseSettingsOnShards(text: string, scope: Scope): void {
+  if (!SETS.test(text)) return;
+  const statement = parseStatement(text);
+  const name = functionsIn(statement, scope.tables).find((one) => SETS.test(one));
+  const relations = [...inspect(statement, scope).relations.values()];
+  if (name !== undefined && relations.some((one) => one.kind !== 'local' && !isReplicated(one)))
+    throw notSupported(
+      `Citus may execute ${name} on a datanode, where the session would not get the setting`,
+      'Read the value first, and set it with a statement of its own.',
+    );
 }
 
 /**
@@ -126,8 +172,13 @@ function refuseNullGroups(select: SelectStmt, relations: Uses['relations']): voi
  */
 export async function refuseWrongDefinitions(text: string, context: Context): Promise<void> {
   if (!/\b(?:unique|alter)\b/i.test(text)) return;
-  const scope = context.analyst();
   const statement = parseStatement(text);
+  for (const one of 'DoStmt' in statement ? definitionsOf(statement.DoStmt) : [statement])
+    await refuseWrongDefinition(one, context);
+}
+
+async function refuseWrongDefinition(statement: Node, context: Context): Promise<void> {
+  const scope = context.analyst();
   const table = targetOf(statement, scope);
   if (table === null) return;
   if ('IndexStmt' in statement && statement.IndexStmt.unique === true)

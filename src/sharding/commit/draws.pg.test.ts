@@ -166,6 +166,42 @@ describeEngines(suiteVersions(18), (engine, version) => {
     expect(await value(client, 'select 1')).toBe(1);
   });
 
+  it('keeps the sequences of an unlogged table, whose rows survive on the datanodes', async () => {
+    const client = await session();
+    await client.query('create unlogged table cache (a serial) distribute by hash (a)');
+    await client.query('alter table cache add b int, alter b set not null');
+    // Citus can't add an identity to a distributed table.
+    if (engine === 'citus') await client.query('create unlogged sequence spare');
+    await client.query(
+      `alter table cache alter b ${engine === 'citus' ? "set default nextval('spare')" : 'add generated always as identity'}`,
+    );
+    await client.query('insert into cache default values');
+    await crash();
+    const sql = 'insert into cache default values returning least(a, b)';
+    expect(await value(await session(), sql)).toBeGreaterThan(1);
+  });
+
+  it
+    .runIf(engine === 'citus')
+    .each([
+      'call store()',
+      'do $$ begin insert into invoices (tenant) values (1); end $$',
+      'do $$ begin call store(); perform pgxc_use_two_phases(); commit; end $$',
+    ])('commits no row before its value is safe: %s (only with Citus)', async (sql) => {
+    const client = await session();
+    await client.query(`create or replace procedure store() language plpgsql
+      as $$ begin insert into invoices (tenant) values (1); end $$`);
+    const regain = await loseQuorum();
+    await drawElsewhere();
+    const answer = client.query(sql);
+    await gtm.until(WAITING, '1');
+    const count = 'select count(*)::int from invoices where tenant = 1';
+    expect(await value(await session(), count)).toBe(1);
+    await regain();
+    await answer;
+    expect(await value(client, count)).toBe(2);
+  });
+
   if (engine === 'citus') return;
 
   it('commits on the gtm only for the records of the sequence', async () => {
@@ -175,16 +211,5 @@ describeEngines(suiteVersions(18), (engine, version) => {
     const before = await transactions();
     for (let i = 0; i < 200; i += 1) await client.query('insert into invoices (tenant) values (1)');
     expect((await transactions()) - before).toBeLessThan(30);
-  });
-
-  it('keeps the sequences of an unlogged table, whose rows survive on the datanodes', async () => {
-    const client = await session();
-    await client.query('create unlogged table cache (a serial) distribute by hash (a)');
-    await client.query('alter table cache add b int, alter b set not null');
-    await client.query('alter table cache alter b add generated always as identity');
-    await client.query('insert into cache default values');
-    await crash();
-    const sql = 'insert into cache default values returning least(a, b)';
-    expect(await value(await session(), sql)).toBeGreaterThan(1);
   });
 });

@@ -30,15 +30,17 @@ import { LIMITS, type Limit, type TimeLimits } from './time-limits.ts';
 import { MAP_SETTING } from '../catalog/datanode.sql.ts';
 
 /**
- * A time zone from the client's login is included for citus/settings.ts, and the time limits wherever
- * they come from, since the gtm's configuration counts for the whole session.
+ * The time zone and `fromLogin` are included for citus/settings.ts if the client's login has set them. So are
+ * the time limits wherever they come from, since the gtm's configuration counts for the whole session.
  */
-const ALSO = `source operator(pg_catalog.=) 'client' and name operator(pg_catalog.=) 'TimeZone'
+const also = (fromLogin: readonly string[]): string => `
+  source operator(pg_catalog.=) 'client' and name operator(pg_catalog.=) any ('{${['TimeZone', ...fromLogin].join()}}')
   or name operator(pg_catalog.=) any ('{lock_timeout,${LIMITS.join()}}')`;
 
 const readSession = (
   custom: Iterable<string>,
-): string => `${withSettings([...custom, 'session_authorization'], ALSO)}
+  fromLogin: readonly string[],
+): string => `${withSettings([...custom, 'session_authorization'], also(fromLogin))}
 select pg_catalog.current_setting('array_nulls'), pg_catalog.to_json(pg_catalog.current_schemas(false)), pg_catalog.pgxc_temporary(),
   pg_catalog.current_setting('default_transaction_isolation'), pg_catalog.current_setting('default_transaction_read_only'),
   pg_catalog.current_setting('extra_float_digits'), pg_catalog.current_setting('pgorbit.consistent_reads', true),
@@ -64,6 +66,8 @@ const merged = (all: readonly Findings[]): Findings => ({
 export class SessionView {
   /** The setting pgorbit.consistent_reads, which matters only with Citus; null if it is not set. */
   readsConsistently: boolean | null = null;
+  /** Further settings that count as the session's if its login has set them. */
+  loginSettings: readonly string[] = [];
   /** Whether the session listens for notifications. */
   isListening = false;
   /** Whether client_min_messages lets notices through. */
@@ -371,7 +375,7 @@ export class SessionView {
       [this.#uncommitted, this.#lacking] = [shared, this.#defined];
     await this.#readUncommitted(gtm);
     const { names } = this.#customSettings;
-    const [row = []] = await gtm.run(readSession(names));
+    const [row = []] = await gtm.run(readSession(names, this.loginSettings));
     const [
       nulls,
       schemas,
