@@ -1,7 +1,15 @@
 /** Like access-rules, in a sharded cluster. */
 import { test } from 'vitest';
 import { SEED, seeded } from '../src/system/testing/random.ts';
-import { FAR_ONLY, randomRules, clientsOf, Stage, compare } from './support/access-rules.ts';
+import {
+  FAR_ONLY,
+  HOSTS,
+  NEAR,
+  randomRules,
+  clientsOf,
+  Stage,
+  compare,
+} from './support/access-rules.ts';
 
 for (const ssl of ['on', 'off'])
   test(`the rules of a gtm hold on its datanodes, with ssl ${ssl}`, async () => {
@@ -19,6 +27,9 @@ for (const ssl of ['on', 'off'])
     await stage.sql('create table t (id int) distribute by hash(id); grant all on t to public');
     const clients = clientsOf(['postgres'], ssl === 'on' ? [false, true] : [false]);
     const random = seeded(SEED + 2);
-    for (const rules of [FAR_ONLY, ...[1, 2, 3].map(() => randomRules(random, ssl === 'on'))])
-      await compare(stage, rules, clients, 'insert into t values (1)');
+    // Without a rule, applications get only to coordinators, if the members can tell these apart.
+    const last =
+      ssl === 'on' ? [] : [NEAR, HOSTS[0]].map((host) => `host all all ${host}/32 scram-sha-256`);
+    for (const rules of [FAR_ONLY, [], ...[1, 2, 3].map(() => randomRules(random, ssl === 'on'))])
+      await compare(stage, rules, clients, 'insert into t values (1)', last);
   });

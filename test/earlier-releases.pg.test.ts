@@ -10,7 +10,7 @@ import { LONG_NOTE, longTest, WITH_LONG } from '../src/system/testing/long-tests
 import { whyNoNetworkVolumes } from '../src/volume/testing/network.ts';
 import { BIN, ROOT } from './support/built.ts';
 import type { TestCluster } from './support/cluster.ts';
-import { targetsOf } from './support/connect.ts';
+import { connectTo, drop, targetsOf } from './support/connect.ts';
 import { runEveryCommand } from './support/every-command.ts';
 import { describeLeftovers } from './support/leftovers.ts';
 import { quorumManifest, shardedManifest, sharedManifest } from './support/manifest.ts';
@@ -185,6 +185,8 @@ groups:
             await runAt(uri, "create role app login password 'secret'");
             await cluster.must('branch', 'create', 'try');
             const asApp = uri.replace(/\/\/.*@/, '//app:secret@');
+            // While it is connected, the agents do not enforce the rules by themselves.
+            const direct = await connectTo(targetsOf(asApp)[0]!);
             const enforcing = join(cluster.folder, 'enforcing.yaml');
             await writeFile(enforcing, `enforce_pg_hba: true\n${manifest}`);
 
@@ -197,6 +199,7 @@ groups:
             expect((await cluster.cli('status')).stdout).toContain('`enforce_pg_hba: true`');
             await runAt(asApp, 'select');
             await cluster.must('up', enforcing);
+            drop(direct);
             await expect(runAt(asApp, 'select')).rejects.toThrow('pg_hba.conf rejects');
             expect(await cluster.status()).not.toHaveProperty('unenforcedHba');
 

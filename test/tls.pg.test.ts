@@ -2,6 +2,7 @@
  * Connections that leave the machine are encrypted, and clients verify the server's certificate.
  * The hosts use the first address of this machine that is not a loopback address.
  */
+import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { Client } from 'pg';
@@ -15,6 +16,7 @@ import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
 import { targetsOf } from './support/connect.ts';
 import { quorumManifest, sharedManifest } from './support/manifest.ts';
+import { ownCertificate } from './support/own-certificate.ts';
 import { longTest, onVersion } from './support/versions.ts';
 
 const address = Object.values(networkInterfaces())
@@ -33,7 +35,9 @@ describe.skipIf(address === undefined).each(onVersion(18))(
         version,
         firstPort: cluster.firstPort,
         settings: { shared_buffers: '32MB' },
-      }).replaceAll('127.0.0.1', address!);
+      })
+        .replaceAll('127.0.0.1', address!)
+        .replace('commit: quorum', '$&\n    pg_hba: [host all postgres all scram-sha-256]');
       await cluster.up(manifest);
     });
     afterAll(() => cluster?.destroy());
@@ -57,7 +61,7 @@ describe.skipIf(address === undefined).each(onVersion(18))(
       expect(uri).toContain('sslmode=verify-full&sslrootcert=');
     });
 
-    test('a client without TLS is refused, unless the manifest allows it', async () => {
+    test('a client without TLS is refused in spite of a rule, unless require_tls is off', async () => {
       const { password, database } = targetsOf(await cluster.uri())[0]!;
       /** The SQLSTATE with which the member refuses, or null. */
       const refusal = async (member: string): Promise<string | null> => {
@@ -84,6 +88,47 @@ describe.skipIf(address === undefined).each(onVersion(18))(
       expect(stdout).toContain('sslmode=');
       expect(stdout).not.toContain('password=');
     });
+
+    longTest(
+      'an own certificate is verified, also after its authority changes, or is refused',
+      async () => {
+        const set = ({ settings }: { settings: object }) =>
+          cluster.cli('set', ...Object.entries(settings).map((pair) => pair.join('=')));
+        const refused = [
+          [
+            await ownCertificate(cluster.folder, 'db.example', { name: 'other' }),
+            `not for ${address}`,
+          ],
+          [
+            await ownCertificate(cluster.folder, address!, { name: 'leaf', withRoot: false }),
+            'its root certificate',
+          ],
+        ] as const;
+        for (const [certificate, why] of refused)
+          expect((await set(certificate)).stderr).toContain(why);
+        const isVerifiedWith = async (root: string): Promise<void> => {
+          const { searchParams } = new URL(await cluster.uri('--member', 'n1'));
+          expect(searchParams.get('sslmode')).toBe('verify-full');
+          expect(await readFile(searchParams.get('sslrootcert')!, 'utf8')).toContain(root);
+          await askMember(cluster, 'select pg_terminate_backend(pid) from pg_stat_replication');
+          await cluster.waitHealthy({ members: 3 });
+          await expect.poll(encrypted, { timeout: 60_000 }).toBe('true true');
+          await expect
+            .poll(
+              async () =>
+                (await cluster.cli('sql', '--member', 'n2', '-c', 'show primary_conninfo')).stdout,
+            )
+            .toContain("sslmode='verify-full'");
+        };
+        const first = await ownCertificate(cluster.folder, address!);
+        expect(await set(first)).toMatchObject({ code: 0 });
+        await isVerifiedWith(first.root);
+        const second = await ownCertificate(cluster.folder, address!);
+        await expect.poll(async () => (await cluster.cli('ca')).stdout).toContain(second.root);
+        await cluster.must('reload');
+        await isVerifiedWith(second.root);
+      },
+    );
   },
 );
 

@@ -357,6 +357,7 @@ export class Agent {
         ...this.#addresses.report(),
         time: Date.now(),
         notices: [...this.notifier.notices, ...linkNotices(this), ...this.findings.notices],
+        ...(this.findings.certificates.length > 0 && { certificates: this.findings.certificates }),
         ...(this.view.lockOut && { lockOut: this.view.lockOut }),
         ...(this.recovery.recovering && { recovering: true }),
         ...(this.#stopping && { stopping: true }),

@@ -1,5 +1,6 @@
 /** Provides logins and URIs for the output of commands. */
-import { fetchLogins, type Login } from '../common/client/access.ts';
+import { behindEndpoint } from '../contract/proxies.ts';
+import { authoritiesFile, fetchLogins, libpqTls, type Login } from '../common/client/access.ts';
 import { withNamedCluster, type Cluster } from '../common/client/cluster.ts';
 import { endpointUri, withoutPassword, type UriOptions } from '../control/observe/uri.ts';
 import type { GroupStatus, StatusDocument } from '../model/api.ts';
@@ -20,20 +21,30 @@ export function warnOfPassword({ progress }: Context, groups: readonly GroupStat
 export const superuserOf = (context: Context, cluster: string): Promise<Login> =>
   withNamedCluster(context, cluster, async (one) => (await fetchLogins(context, one)).superuser);
 
-/** @param user undefined for the superuser */
+/**
+ * @param endpoint null for a member's own port
+ * @param user undefined for the superuser
+ */
 export async function loginOf(
   context: Context,
   cluster: Cluster,
   group: GroupStatus,
+  endpoint: string | null,
   user: string | undefined,
   database?: string,
 ): Promise<UriOptions['account']> {
-  if (user === undefined) return (await fetchLogins(context, cluster)).superuser;
+  const { spec } = await cluster.document();
+  const own = spec.groups[group.name];
+  const proxy = endpoint === null ? null : behindEndpoint(endpoint, group, own).settings;
+  const tls = own && {
+    libpqTls: libpqTls(own, proxy, await authoritiesFile(context, cluster, spec)),
+  };
+  if (user === undefined) return { ...(await fetchLogins(context, cluster)).superuser, ...tls };
   // This loads node-postgres, which the superuser's URI does not need.
   const { fetchRoleLogin } = await import('../common/client/role-login.ts');
   const login = await fetchRoleLogin(context, cluster, group, user, database);
   if (login.warning !== null) context.progress.warn(login.warning);
-  return login;
+  return { ...login, ...tls };
 }
 
 /**
@@ -45,8 +56,11 @@ export async function primaryUri(
   cluster: string,
   status: StatusDocument | null,
 ): Promise<string> {
-  const uri = endpointUri('rw', status?.groups[0] ?? { members: [] }, {
-    account: await superuserOf(context, cluster),
+  const group = status?.groups[0];
+  const uri = endpointUri('rw', group ?? { members: [] }, {
+    account: await (group === undefined
+      ? superuserOf(context, cluster)
+      : withNamedCluster(context, cluster, (one) => loginOf(context, one, group, 'rw', undefined))),
     database: 'postgres',
   });
   return context.out.isTerminal ? uri : withoutPassword(uri);

@@ -62,6 +62,8 @@ const FEATURES = {
   pgbouncer: '0.7.0',
   /** `backup` without `full` has a schedule, and `full: never` has none. */
   'default-schedule': '0.7.0',
+  /** Members are closed, `require_tls` precedes the rules, and own certificates are verified. */
+  'strict-access': '0.7.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

@@ -39,6 +39,10 @@ export const REPORT = format({
     names: optional(namesReport),
     /** What needs attention on the host itself. */
     notices: optional(list(healthReason)),
+    /** For each certificate of the user's on the host, its root as PEM, or why it can't be verified. */
+    certificates: optional(
+      list(object({ group: text, file: text, root: optional(text), problem: optional(text) })),
+    ),
     routers: optional(list(routerReport)),
     /** The host's clock, in milliseconds since 1970. */
     time: optional(integer),

@@ -27,6 +27,11 @@ export function parseRule(line: string): Rule {
   return { type, databases, users, address, mask, method, options };
 }
 
+export function admitsPlain(line: string): boolean {
+  const { type, method } = parseRule(line);
+  return type !== 'local' && type !== 'hostssl' && method !== 'reject';
+}
+
 /** Writes the fields that select connections, which are those before the method. */
 export function selectorOf({ type, databases, users, address, mask }: Rule): string[] {
   const written = (field: Token[]): string => field.map(wordOf).join(',');

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { hbaAddress, renderHba, renderIdent, type HbaInput } from './hba.ts';
+import { coversAddress, parseRule } from './hba-rule.ts';
 import { isEdited } from './sealed-file.ts';
 
 const input = {
@@ -139,4 +140,26 @@ test("exempts only the routers' certificate from an enforced rule, at the addres
     `hostssl\t"all"\t+a" b"\t10.0.0.2/32\t${scram}\tclientcert=verify-full`,
     ...hba,
   ]);
+});
+
+test('no rule admits another machine without TLS', () => {
+  const rules = ['host all app all scram-sha-256'];
+  const lines = linesOf({ rules, tls: true, isTlsStrict: true });
+  const guard = lines
+    .slice(0, lines.indexOf(rules[0]!))
+    .filter((line) => line.startsWith('hostnossl'));
+  const isRefused = (address: string): boolean =>
+    guard.some((line) => coversAddress(parseRule(line), address));
+  const admitted = Array.from({ length: 256 }, (_, first) => `${first}.1.2.3`).filter(
+    (one) => !isRefused(one),
+  );
+  expect(admitted).toEqual(['127.1.2.3']);
+  expect(['::1', '64:ff9b::1', '2001:db8::1', 'fe80::1'].map(isRefused)).toEqual([
+    false,
+    true,
+    true,
+    true,
+  ]);
+  expect(linesOf({ rules, tls: true }).join()).not.toContain('hostnossl');
+  expect(linesOf({ rules, isTlsStrict: true }).join()).not.toContain('hostnossl');
 });

@@ -7,7 +7,7 @@ import { isIP } from 'node:net';
 import { UNDO_LOGINS } from '../model/top.ts';
 import { ROUTER_SOURCE } from './node-certificate.ts';
 import { sealed } from './sealed-file.ts';
-import { coversAddress, parseRule, selectorOf } from './hba-rule.ts';
+import { admitsPlain, coversAddress, parseRule, selectorOf } from './hba-rule.ts';
 import type { RoutedRules } from './routed-rules.ts';
 
 export const ROOT_MAP = 'pgorbit_root';
@@ -47,6 +47,10 @@ export interface HbaInput {
   clients: readonly string[];
   /** Whether connections from addresses other than loopback must use TLS. */
   tls: boolean;
+  /** Whether that also holds for connections that a rule would admit. */
+  isTlsStrict?: boolean | undefined;
+  /** If present, no other role may connect by default, unless a coordinator does so for it. */
+  closed?: { superuser: string; admitsHosts: boolean } | undefined;
   /** Whether the members' hosts log in as any user with a certificate (node-certificate.ts). */
   citus?: boolean | undefined;
   /** Whether the group has a PgBouncer, which shows one certificate for all users. */
@@ -71,6 +75,21 @@ export function hbaAddress(address: string): string {
   if (family === 0) return /^[A-Za-z0-9_.:/-]+$/.test(address) ? address : `"${address}"`;
   return `${address}/${family === 4 ? 32 : 128}`;
 }
+
+/**
+ * All addresses but loopback, for which pg_hba.conf has no negation: those that first differ from
+ * 127.0.0.0/8, or from the reserved block ::/16, in each of the bits.
+ */
+const NOT_LOOPBACK = [
+  ...Array.from({ length: 8 }, (_, at) => `${((127 >> (7 - at)) ^ 1) << (7 - at)}.0.0.0/${at + 1}`),
+  ...Array.from({ length: 16 }, (_, at) => `${(0x8000 >> at).toString(16)}::/${at + 1}`),
+];
+
+/** The lines that have to precede `rules` for these to admit no other machine without TLS. */
+export const tlsBefore = (rules: readonly string[]): string[] =>
+  rules.some(admitsPlain)
+    ? NOT_LOOPBACK.map((address) => `hostnossl\tall,replication\tall\t${address}\treject`)
+    : [];
 
 /**
  * Returns the text of pg_hba.conf. PostgreSQL uses the first line that matches the connection type,
@@ -123,6 +142,10 @@ export function renderHba(input: HbaInput): string {
     for (const address of near)
       add('hostssl', 'all', 'all', address, 'trust', 'clientcert=verify-ca');
   }
+  const guard = tlsBefore([...input.rules, ...(input.routed?.hba ?? [])]);
+  if (input.tls && input.isTlsStrict === true && guard.length > 0)
+    lines.push('# For require_tls:', ...guard);
+  const asRouter = `${scram}\tclientcert=${input.pgbouncer === true ? 'verify-ca' : 'verify-full'}`;
   if (input.rules.length > 0) {
     if (input.routers) {
       lines.push('# For the clients of routers:');
@@ -134,9 +157,8 @@ export function renderHba(input: HbaInput): string {
     }
     lines.push('# From the manifest:', ...input.rules);
   }
-  if (input.routed !== undefined) {
+  if (input.routed !== undefined && input.routed.hba.length > 0) {
     const { hba, byCertificate } = input.routed;
-    const asRouter = `${scram}\tclientcert=${input.pgbouncer === true ? 'verify-ca' : 'verify-full'}`;
     lines.push(
       '# From the manifest, with exceptions for the routers, which apply these rules, too:',
     );
@@ -147,7 +169,15 @@ export function renderHba(input: HbaInput): string {
   }
   lines.push('# For all others:');
   add('local', 'all', 'all', scram);
-  for (const address of [...near, ...clients]) add(kind(address), 'all', 'all', address, scram);
+  const { closed } = input;
+  const users = closed === undefined ? 'all' : `${quote(closed.superuser)},${own}`;
+  for (const address of [...near, ...clients]) add(kind(address), 'all', users, address, scram);
+  if (closed !== undefined) {
+    lines.push('# Applications would see only a part of the rows here. For coordinators:');
+    if (input.routed?.byCertificate === true) add('hostssl', 'all', 'all', 'all', asRouter);
+    if (closed.admitsHosts)
+      for (const address of near) add(kind(address), 'all', 'all', address, scram);
+  }
   return sealed('pg_hba', lines);
 }
 

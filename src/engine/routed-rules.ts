@@ -5,6 +5,7 @@
  */
 import { PROXY_KEYS } from '../contract/proxies.ts';
 import type { ClusterSpec, GroupSpec } from '../model/spec.ts';
+import { parseRule } from './hba-rule.ts';
 import { serverTls } from './server-tls.ts';
 
 /** How a group's servers enforce the rules of its routers or coordinators. */
@@ -22,7 +23,7 @@ export const hasProxy = (group: GroupSpec): boolean => PROXY_KEYS.some((key) => 
 
 /** The group whose rules the routers or coordinators in front of `group` apply. */
 const routerGroupOf = ({ groups }: ClusterSpec, group: GroupSpec): GroupSpec | undefined =>
-  hasProxy(group) && group.hba
+  hasProxy(group) && (group.hba ?? group.sharding)
     ? group
     : Object.values(groups).find(({ sharding }) => sharding?.datanodes.includes(group.name));
 
@@ -39,13 +40,30 @@ export const takeCertificate = (groups: readonly GroupSpec[]): boolean =>
       !usesCitus && serverTls(settings) !== 'off' && settings['ssl_ca_file'] === undefined,
   );
 
-/** Undefined if no router applies rules for this group, or if they are not enforced. */
+/** Whether a client on a member's own port would see only some rows, and store others out of sight. */
+export const needsCoordinator = ({ sharding, isDatanode, usesCitus }: GroupSpec): boolean =>
+  !usesCitus && (sharding !== undefined || isDatanode === true);
+
+/** Undefined if routers need no way past the group's rules, or if these are not enforced. */
 export function routedRules(spec: ClusterSpec, group: GroupSpec): RoutedRules | undefined {
   const front = routerGroupOf(spec, group);
-  if (spec.enforceHba !== true || front?.hba === undefined) return undefined;
+  if (spec.enforceHba !== true || front === undefined) return undefined;
+  if (front.hba === undefined && !(spec.strictAccess && needsCoordinator(group))) return undefined;
   return {
-    hba: front.hba,
-    ident: front === group ? [] : (front.ident ?? []),
+    hba: front.hba ?? [],
+    ident: front === group || front.hba === undefined ? [] : (front.ident ?? []),
     byCertificate: takeCertificate(groupsBehind(spec, front)),
   };
 }
+
+/**
+ * Whether the cluster's hosts are exempt where members are closed to applications: on request, or if
+ * a coordinator may have neither a certificate nor the Unix socket to get in by.
+ */
+export const admitsHosts = (spec: ClusterSpec, byCertificate: boolean): boolean =>
+  spec.enforceHba === false ||
+  (!byCertificate &&
+    (Object.keys(spec.hosts).length > 1 ||
+      Object.values(spec.groups).some(({ hba = [] }) =>
+        hba.some((rule) => parseRule(rule).type === 'local'),
+      )));

@@ -14,15 +14,39 @@ export function serverTls(settings: Readonly<Record<string, string>>): ServerTls
   return settings['ssl_cert_file'] === undefined ? 'cluster' : 'own';
 }
 
-/** How pgorbit's own clients reach the group. Those of a gtm also use its coordinators. */
-export const groupTls = ({ settings, sharding, router }: GroupSpec): ServerTls =>
-  sharding !== undefined && router?.certificate !== undefined ? 'own' : serverTls(settings);
+type TlsGroup = Pick<GroupSpec, 'settings' | 'authorities'>;
 
-/** The TLS options for clients of such servers. @param ca the cluster's CA certificates as PEM */
-export function remoteTlsOf(kind: ServerTls, ca: string): RemoteTls | undefined {
-  if (kind === 'off') return undefined;
-  return kind === 'own' ? { rejectUnauthorized: false } : { ca };
+/** The roots of the user's certificates in these groups, as PEM. */
+export const ownAuthorities = (...groups: readonly TlsGroup[]): string =>
+  [...new Set(groups.flatMap(({ authorities = {} }) => Object.values(authorities)))].join('');
+
+/**
+ * Whether clients can verify the group's servers.
+ * @param file the user's certificate, if they are to verify a proxy that has one
+ */
+export const isVerified = (group: TlsGroup, file = group.settings['ssl_cert_file']): boolean =>
+  file === undefined || group.authorities?.[file] !== undefined;
+
+/**
+ * The TLS options for a client of these groups, of which the weakest decides.
+ * @param ca the cluster's CA certificates as PEM
+ */
+export function remoteTlsOf(
+  of: TlsGroup | readonly TlsGroup[] | undefined,
+  ca: string,
+): RemoteTls | undefined {
+  const groups = [of ?? []].flat();
+  if (groups.some(({ settings }) => serverTls(settings) === 'off')) return undefined;
+  return groups.every((group) => isVerified(group))
+    ? { ca: `${ca}${ownAuthorities(...groups)}` }
+    : { rejectUnauthorized: false };
 }
+
+/** The group, and for a gtm its coordinators, which pgorbit's own clients also use. */
+export const withCoordinators = (group: GroupSpec): TlsGroup[] => {
+  const file = group.sharding && group.router?.certificate?.cert;
+  return file === undefined ? [group] : [group, { ...group, settings: { ssl_cert_file: file } }];
+};
 
 /**
  * Whether the servers accept the certificates of routers (node-certificate.ts). A server has only

@@ -2,8 +2,15 @@
 import { isIP } from 'node:net';
 import { plannedProxies } from '../contract/proxies.ts';
 import { hostsOf } from './routers.ts';
-import { coversAddress, parseRule, type Rule } from '../engine/hba-rule.ts';
-import { groupsBehind, hasProxy, takeCertificate } from '../engine/routed-rules.ts';
+import { admitsPlain, coversAddress, parseRule, type Rule } from '../engine/hba-rule.ts';
+import {
+  admitsHosts,
+  groupsBehind,
+  hasProxy,
+  needsCoordinator,
+  routedRules,
+  takeCertificate,
+} from '../engine/routed-rules.ts';
 import { serverTls } from '../engine/server-tls.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../model/spec.ts';
 import { isLocal } from '../wire/remote-tls.ts';
@@ -16,7 +23,35 @@ export const unenforcedGroups = (spec: ClusterSpec): string[] =>
   spec.enforceHba === undefined ? withRoutedRules(spec).map(({ name }) => name) : [];
 
 export const unenforcedText = (groups: readonly string[]): string =>
-  `the \`pg_hba\` rules of ${groups.join(', ')} do not hold for connections from the cluster's hosts to a member's own port: when all hosts are upgraded, add \`enforce_pg_hba: true\` to the manifest, or \`false\` to keep that access`;
+  `the \`pg_hba\` rules of ${groups.join(', ')} do not hold for connections from the cluster's hosts to a member's own port until all hosts are upgraded and no client is in the way: \`enforce_pg_hba: true\` in the manifest waits for no client, and \`false\` keeps that access`;
+
+export const tightened = (spec: ClusterSpec): ClusterSpec => ({
+  ...spec,
+  enforceHba: spec.enforceHba ?? true,
+  strictAccess: true,
+});
+
+/** Whether the member at this address demands TLS from other machines. */
+export const demandsTls = (group: GroupSpec, address: string): boolean =>
+  group.requireTls && serverTls(group.settings) !== 'off' && !isLocal(address);
+
+/** The groups that would admit fewer clients if the cluster were tightened. */
+export function looseGroups(spec: ClusterSpec): GroupSpec[] {
+  if (spec.strictAccess) return [];
+  return Object.values(spec.groups).filter((group) => {
+    const routed = routedRules(tightened(spec), group)?.hba ?? [];
+    return (
+      needsCoordinator(group) ||
+      (spec.enforceHba === undefined && routed.length > 0) ||
+      ([...(group.hba ?? []), ...routed].some(admitsPlain) &&
+        Object.values(spec.hosts).some(({ address }) => demandsTls(group, address)))
+    );
+  });
+}
+
+/** Why the routers of this group might not reach its members any more after the tightening. */
+export const routersInTheWay = (spec: ClusterSpec, group: GroupSpec): string | null =>
+  unenforcedGroups(spec).includes(group.name) ? hindrance(tightened(spec), group) : null;
 
 /**
  * The servers behind the routers of `group`, each with the router that can relay other routers to
@@ -46,12 +81,21 @@ export function relaysOf(
 
 export function accessWarnings(spec: ClusterSpec): string[] {
   if (spec.enforceHba === true)
-    return withRoutedRules(spec).flatMap((group) => hindrance(spec, group) ?? []);
+    return [
+      ...withRoutedRules(spec).flatMap((group) => hindrance(spec, group) ?? []),
+      ...Object.values(spec.groups).flatMap((group) =>
+        group.sharding &&
+        !group.usesCitus &&
+        admitsHosts(spec, takeCertificate(groupsBehind(spec, group)))
+          ? `with \`ssl: off\` or \`ssl_ca_file\`, the members of group ${group.name} and its datanodes can't tell coordinators from applications on the cluster's hosts, and so admit both by default`
+          : [],
+      ),
+    ];
   const open = unenforcedGroups(spec);
   return open.length === 0 ? [] : [unenforcedText(open)];
 }
 
-const asksPassword = ({ method, options }: Rule): boolean =>
+export const asksPassword = ({ method, options }: Rule): boolean =>
   /^(scram-sha-256|md5|password)$/.test(method) && options.length === 0;
 
 /** Says why routers may be unable to log in for a client whom they have admitted. */

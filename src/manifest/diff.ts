@@ -450,6 +450,7 @@ const freeFields = (
   electable_lag: formatSize(g.electableLagBytes),
   without_majority: g.withoutMajority,
   require_tls: String(g.requireTls),
+  verify_tls: String(g.skipsVerification !== true),
   'logger.purge': String(logger.purge),
   'logger.purge_every': formatDuration(logger.purgeEveryMs),
   'logger.keep': formatSize(logger.keepBytes),

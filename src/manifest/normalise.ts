@@ -220,6 +220,7 @@ function group(name: string, value: Mapping, onlyHost: string, baseDir: string):
       (text(value['without_majority']) as GroupSpec['withoutMajority'] | undefined) ??
       GROUP.withoutMajority,
     requireTls: (value['require_tls'] as boolean | undefined) ?? GROUP.requireTls,
+    ...(value['verify_tls'] === false && { skipsVerification: true }),
     logger: logger(mapping(value['logger'])),
     ...repositories(value, baseDir),
     // A sharded group has a router by default, because the router serves as its coordinator.

@@ -468,6 +468,12 @@ const Group = mapping('a group: `storage`, `volume`, `members`', {
     .boolean({ error: '`true` or `false`' })
     .describe(`Whether clients on other machines have to use TLS. Default ${GROUP.requireTls}.`)
     .optional(),
+  verify_tls: z
+    .boolean({ error: '`true` or `false`' })
+    .describe(
+      'Whether pgorbit and the printed URIs verify a certificate of your own. Default true.',
+    )
+    .optional(),
   memory: Memory.optional(),
   logs: Logs.nullable()
     .describe("The format of the members' logs, and how much of them is kept.")
@@ -559,7 +565,7 @@ export const ManifestSchema = mapping('a manifest: `cluster`, `hosts`, `volumes`
   enforce_pg_hba: z
     .boolean({ error: '`true` or `false`' })
     .describe(
-      "Whether the `pg_hba` rules of a group with routers or coordinators also hold for connections from the cluster's hosts to a member's own port, and on its datanodes. Default: true for a new cluster; an existing one keeps what it has.",
+      "Whether the `pg_hba` rules of a group with routers or coordinators also hold for connections from the cluster's hosts to a member's own port, and on its datanodes. Default true. Without the key, a cluster keeps a `false`.",
     )
     .optional(),
   engine: mapping('an engine: `{ kind, version, bin }`', {

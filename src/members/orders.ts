@@ -118,6 +118,8 @@ export interface Orders {
   successor?: string;
   /** Present on a detached site until the group is cut off from other systems. */
   keepsClientsOut?: true;
+  /** Present if the cluster has `strictAccess`. */
+  strict?: { admitsHosts: boolean };
   /** Present while this site hands over to the other one. */
   leavesSite?: true;
   /** Present during a switchover that is called off if it would empty unlogged tables. */

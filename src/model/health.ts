@@ -242,6 +242,15 @@ export const REASONS = {
     (_, { rule }: With<'rule'>) =>
       `the rule \`${rule}\` lets PgBouncer's clients of a dropped role act as the next role of that name: replace \`trust\``,
   ],
+  'access-loose': [
+    ['degraded', null, 'no-alert'],
+    (group, { detail }: With<'detail'>) =>
+      `group ${group} keeps the looser access rules of an earlier release, because ${detail}`,
+  ],
+  'certificate-unverified': [
+    ['degraded', null, 'no-alert'],
+    (file, { why }: With<'why'>) => (why.includes(file) ? why : `${file} is not verified: ${why}`),
+  ],
   'archive-failing': [
     ['degraded', 'archiving-fails', 'no-alert'],
     (to, { error }: With<'error'>) => `WAL is not archived${to && ` to ${to}`}: ${error}`,
@@ -288,6 +297,15 @@ export const REASONS = {
     ['notice', null, 'no-alert'],
     (group, { host }: With<'host'>) =>
       `if ${host} is lost, group ${group} stays down, because its other voters are no majority; put its voters on three machines`,
+  ],
+  'access-due': [
+    ['notice', null, 'no-alert'],
+    (group) =>
+      `group ${group} gets stricter access rules once all agents are upgraded, and no client is in the way`,
+  ],
+  'certificate-unread': [
+    ['notice', null, 'no-alert'],
+    (file) => `the certificate ${file} is verified once every host has read it`,
   ],
   'quorum-due': [
     ['notice', null, 'no-alert'],

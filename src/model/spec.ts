@@ -394,6 +394,13 @@ export const groupSpec = object({
   withoutMajority: oneOf('stop', 'run'),
   /** Whether clients on other machines have to use TLS, unless the settings turn it off. */
   requireTls: boolean,
+  /** Set by `verify_tls: false`: certificates of the user's are not verified. */
+  skipsVerification: flag,
+  /**
+   * For each file with a certificate of the user's that is verified, its root certificates as PEM.
+   * They come from the hosts, not from the manifest.
+   */
+  authorities: optional(map(text)),
   logger: loggerSettings,
   /** Null: the cluster does not archive WAL. */
   archive: nullable(archiveSettings),
@@ -426,10 +433,15 @@ export const clusterSpec = object({
   /** Absent if nobody is notified. */
   notify: optional(list(notifyTarget)),
   /**
-   * Whether the rules that routers apply also hold on the members' ports. If absent, they do not. Only
-   * a new cluster gets it by default.
+   * Whether the rules that routers apply also hold on the members' ports. If absent, they do so from
+   * when the cluster gets `strictAccess`.
    */
   enforceHba: optional(boolean),
+  /**
+   * Set if `requireTls` holds whatever the rules say, and the members of a sharded cluster are closed
+   * to applications. A new cluster has it, and another gets it once no client is in the way.
+   */
+  strictAccess: flag,
   engine: engineSpec,
   hosts: map(hostSpec),
   volumes: map(storedVolume),

@@ -72,7 +72,7 @@ export const OTHER_KINDS = [
   // Credentials and logins
   'token-created', 'admin-joined', 'certificate-issued', 'password-set', 'role-password-changed',
   'passwords-replaced', 'passwords-kept', 'console-link-created', 'console-login', 'console-logout',
-  'console-action', 'console-token-created', 'console-token-revoked',
+  'console-action', 'console-token-created', 'console-token-revoked', 'access-tightened',
 ] as const;
 
 /** An event or a report of another release may have a kind that is not listed. */

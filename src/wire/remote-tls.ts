@@ -8,7 +8,7 @@ import { isIPv4 } from 'node:net';
  * How a client verifies a server on another machine. With `ca`, the server's certificate must be
  * issued by one of these authorities (PEM) for the address that the client connects to. With
  * `rejectUnauthorized: false`, any certificate is accepted, because the user has installed
- * certificates that pgorbit cannot verify. `cert` and `key` are a client certificate.
+ * certificates whose roots pgorbit does not have. `cert` and `key` are a client certificate.
  */
 export type RemoteTls = ({ ca: string } | { rejectUnauthorized: false }) & {
   cert?: string;

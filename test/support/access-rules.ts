@@ -16,7 +16,7 @@ import { connectTo, targetsOf } from './connect.ts';
 const cleanup = cleanUpIn(afterEach);
 export const HOSTS = ['127.0.39.1', '127.0.39.2', '127.0.39.3'];
 /** Routers connect from the first address. The second one is not the cluster's. */
-const [NEAR, FAR] = ['127.0.0.1', '127.0.39.200'];
+export const [NEAR, FAR] = ['127.0.0.1', '127.0.39.200'];
 const ROLES = `create role "the staff";
   create role ann login replication password 'secret' in role "the staff";
   create role bob login password 'secret'`;
@@ -154,31 +154,47 @@ export class Stage {
   }
 }
 
-/** Applies the rules, and compares every port with the plain server. */
-export async function compare(
-  stage: Stage,
+async function admittedByPlain(
+  { plain }: Stage,
   rules: string[],
   clients: Client[],
-  sql?: string,
-): Promise<void> {
-  const { dataDir, port } = stage.plain;
-  const all = [ADMIN, ...rules, 'host all all all scram-sha-256'];
-  await writeFile(join(dataDir, 'pg_hba.conf'), `${all.join('\n')}\n`);
-  const session = stage.plain.connect();
+): Promise<Client[]> {
+  await writeFile(join(plain.dataDir, 'pg_hba.conf'), `${[ADMIN, ...rules].join('\n')}\n`);
+  const session = plain.connect();
   const loaded = (): Promise<unknown> => session.query('select pg_conf_load_time()::text');
   const before = await loaded();
   await session.query('select pg_reload_conf()');
   await expect.poll(loaded).not.toEqual(before);
   await session.close();
+  return admitted({ host: NEAR, port: plain.port }, clients);
+}
+
+/**
+ * Applies the rules, and compares every port with the plain server.
+ * @param lastOnMembers the default of the members, if it is not to admit everybody
+ */
+export async function compare(
+  stage: Stage,
+  rules: string[],
+  clients: Client[],
+  sql?: string,
+  lastOnMembers?: string[],
+): Promise<void> {
+  const expected = await admittedByPlain(
+    stage,
+    [...rules, 'host all all all scram-sha-256'],
+    clients,
+  );
+  const onMembers =
+    lastOnMembers && (await admittedByPlain(stage, [...rules, ...lastOnMembers], clients));
   await stage.up(rules);
-  const expected = await admitted({ host: NEAR, port }, clients);
   const { members, routers } = await stage.ports();
   expect(routers).not.toEqual([]);
   for (const at of [...members, ...routers])
     expect(
       await admitted(at, clients, routers.includes(at) ? sql : undefined),
       `${at.host}:${at.port} with\n${rules.join('\n')}`,
-    ).toEqual(expected);
+    ).toEqual(members.includes(at) ? (onMembers ?? expected) : expected);
 }
 
 export const routed = (rules: string[], settings: object = {}): object => ({

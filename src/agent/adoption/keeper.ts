@@ -17,7 +17,7 @@ import type { SiteView } from '../../decide/group/site-view.ts';
 import { accountsAreSet } from '../../engine/accounts.ts';
 import { askSource, stateAfter } from '../../engine/foreign/look.ts';
 import { foreignTarget } from '../../engine/foreign/server.ts';
-import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import { remoteTlsOf } from '../../engine/server-tls.ts';
 import { inSession, SqlSession } from '../../engine/sql.ts';
 import { dropSlot, makeSlot } from '../../members/postgres/slots.ts';
 import type { Adoption, AdoptionStatus } from '../../model/adoption.ts';
@@ -119,7 +119,7 @@ export class AdoptionKeeper {
       port: member.port,
       ...view.secrets!.agent,
       database: view.secrets!.adoption?.server.database ?? 'postgres',
-      remoteTls: remoteTlsOf(serverTls(group?.settings ?? {}), ca()),
+      remoteTls: remoteTlsOf(group, ca()),
     });
     return inSession(sql, work);
   }

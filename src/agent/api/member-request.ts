@@ -4,7 +4,10 @@
  * cluster.
  */
 import { callFor } from '../../decide/cluster/member-operation.ts';
-import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import { routerAuthority, userCertificate } from '../../engine/node-certificate.ts';
+import { needsCoordinator, routedRules } from '../../engine/routed-rules.ts';
+import { ownAccounts } from '../../model/adoption.ts';
+import { remoteTlsOf } from '../../engine/server-tls.ts';
 import type { GroupStatus } from '../../model/api.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { sleep } from '../../system/lifecycle.ts';
@@ -62,7 +65,11 @@ async function requireSuperuser(
   { name, primary, members: all }: GroupStatus,
   { user, clientKey, serverKey }: Omit<MemberRequest, 'operation'>,
 ): Promise<void> {
-  const { settings } = view.cluster!.document.spec.groups[name]!;
+  const { spec } = view.cluster!.document;
+  const group = spec.groups[name]!;
+  const remoteTls = remoteTlsOf(group, credentials.identity.ca);
+  const showsCertificate =
+    needsCoordinator(group) && routedRules(spec, group)?.byCertificate === true;
   const servers = all
     .filter(({ role }) => role !== 'logger')
     .sort((a, b) => Number(b.name === primary) - Number(a.name === primary));
@@ -79,7 +86,17 @@ async function requireSuperuser(
         },
         applicationName: 'pgorbit agent',
         parameters: { database: 'postgres' },
-        remoteTls: remoteTlsOf(serverTls(settings), credentials.identity.ca),
+        remoteTls,
+        // Only a coordinator's certificate lets another superuser in.
+        ...(showsCertificate &&
+          members.socketDirOf(name, member) === null && {
+            tls: {
+              ...remoteTls!,
+              ...userCertificate(routerAuthority(ownAccounts(view.secrets!)).key, user),
+              host: address,
+            },
+            needsScram: true,
+          }),
         timeoutMs: LOGIN_MS,
       });
       connection.destroy();

@@ -13,7 +13,7 @@ import {
 import { describeMended, mendedIndexes, passesMending } from '../../engine/builds/mended.ts';
 import { librariesIn, questionOf, readNeeds } from '../../engine/builds/needs.ts';
 import { inEachDatabase } from '../../engine/each-database.ts';
-import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import { remoteTlsOf } from '../../engine/server-tls.ts';
 import { SqlSession } from '../../engine/sql.ts';
 import { describeStale, findStaleValues, STALE_VALUES } from '../../engine/upgrade/compat.ts';
 import type { MemberStatus, StatusDocument } from '../../model/api.ts';
@@ -343,13 +343,12 @@ function sessionsOn(
   group: string,
   { address, port }: MemberStatus,
 ): (database: string) => SqlSession {
-  const tls = serverTls(before.groups[group]!.settings);
   const target = {
     ...agent.view.secrets!.agent,
     host: address,
     port,
     connectTimeoutMs: 10_000,
-    remoteTls: remoteTlsOf(tls, agent.credentials.identity.ca),
+    remoteTls: remoteTlsOf(before.groups[group], agent.credentials.identity.ca),
     major: before.engine.version ?? undefined,
   };
   return (database) => new SqlSession({ ...target, database });

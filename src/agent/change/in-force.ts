@@ -1,6 +1,7 @@
 /** Writes the cluster's document, and what a new cluster needs before it. */
 import { createHash } from 'node:crypto';
 import { SECRETS_KEY, SITE_KEY, SPEC_KEY } from '../../consensus/store.ts';
+import { keepAuthorities } from '../../decide/cluster/authorities.ts';
 import { refuseRemovedPrimary } from '../../decide/cluster/compare.ts';
 import type { ClusterDocument } from '../../model/api.ts';
 import type { PendingChange } from '../../model/change.ts';
@@ -26,7 +27,8 @@ export const digestOf = (document: ClusterDocument | undefined): string | null =
 type Wanted = Pick<ClusterDocument, 'manifest' | 'spec'>;
 
 export const isSameManifest = (a: Wanted, b: Wanted): boolean =>
-  a.manifest === b.manifest && same(a.spec, b.spec);
+  a.manifest === b.manifest &&
+  same(keepAuthorities(b.spec, a.spec), keepAuthorities(b.spec, b.spec));
 
 /** Stores what the cluster does not have yet. It never replaces anything. */
 export async function found(
@@ -64,7 +66,7 @@ export async function putInForce(agent: Keepers, pending: PendingChange): Promis
   const document = await announceDatanodes(shards, {
     id: config.clusterId,
     manifest,
-    spec,
+    spec: keepAuthorities(before?.document.spec, spec),
     stopped: stopped ?? before?.document.stopped ?? false,
     applied: appliedWith(before?.document, pending, new Date().toISOString()),
   });

@@ -12,7 +12,7 @@ import {
   unreadBackups,
 } from '../../decide/cluster/health.ts';
 import { gtmsOf } from '../../decide/cluster/shards.ts';
-import { groupTls, remoteTlsOf } from '../../engine/server-tls.ts';
+import { remoteTlsOf, withCoordinators } from '../../engine/server-tls.ts';
 import { isAway } from '../../engine/sql.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { ChangeDocument, ChangePhase, ChangeTask, RunningChange } from '../../model/change.ts';
@@ -324,7 +324,9 @@ export const serversOf = (agent: ChangeNeeds, { groups }: StatusDocument): Shard
   shardServers(groups, (group) => ({
     ...agent.view.secrets!.agent,
     remoteTls: remoteTlsOf(
-      group in specOf(agent).groups ? groupTls(specOf(agent).groups[group]!) : 'cluster',
+      group in specOf(agent).groups
+        ? withCoordinators(specOf(agent).groups[group]!)
+        : Object.values(specOf(agent).groups),
       agent.credentials.identity.ca,
     ),
   }));

@@ -1,5 +1,5 @@
 /** Finds the servers that get a group's roles and databases, and how to log in to them. */
-import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import { remoteTlsOf } from '../../engine/server-tls.ts';
 import { PATIENT, type SqlTarget } from '../../engine/sql.ts';
 import type { MemberStatus, StatusDocument } from '../../model/api.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -31,13 +31,14 @@ export function serverOf(
     throw new PgorbitError('operation-failed', `group ${group} has no primary just now`, {
       hint: 'see `pgorbit status`; then run the command again',
     });
-  const { settings, usesCitus, isDatanode } = view.cluster!.document.spec.groups[group]!;
+  const spec = view.cluster!.document.spec.groups[group]!;
+  const { usesCitus, isDatanode } = spec;
   return {
     ...view.secrets!.agent,
     ...PATIENT,
     host: member.address,
     port: member.port,
-    remoteTls: remoteTlsOf(serverTls(settings), credentials.identity.ca),
+    remoteTls: remoteTlsOf(spec, credentials.identity.ca),
     settings: [...SETTINGS, ...(usesCitus ? FOR_CITUS : [])],
     firesTriggers: isDatanode === true,
   };

@@ -3,7 +3,7 @@
  * updating the list of datanodes on the gtm, the group that has the definitions of all tables.
  */
 import { datanodeChanges, gtmsOf, type Gtm } from '../../decide/cluster/shards.ts';
-import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import { remoteTlsOf } from '../../engine/server-tls.ts';
 import { isAway, SqlSession } from '../../engine/sql.ts';
 import type { ClusterDocument } from '../../model/api.ts';
 import {
@@ -244,10 +244,7 @@ export function primaryOf({ view, ca }: Omit<Distributed, 'host'>, group: string
       port: member.port,
       ...view.secrets!.agent,
       database,
-      remoteTls: remoteTlsOf(
-        serverTls(view.cluster?.document.spec.groups[group]?.settings ?? {}),
-        ca,
-      ),
+      remoteTls: remoteTlsOf(view.cluster?.document.spec.groups[group], ca),
     });
   };
 }

@@ -18,6 +18,7 @@ import { HostEngines } from './engines.ts';
 import {
   hasTlsRule,
   needsCertificate,
+  ownAuthorities,
   remoteTlsOf,
   serverTls,
   trustsRouters,
@@ -53,7 +54,8 @@ import type { StorageHost } from '../../model/images.ts';
 import { attachmentsDir } from '../../volume/network/attachment.ts';
 import type { RpcClient } from '../../common/rpc/client.ts';
 import { storageHostAt } from './storage-host.ts';
-import { routedRules, type RoutedRules } from '../../engine/routed-rules.ts';
+import { lacking } from '../../contract/release.ts';
+import { admitsHosts, routedRules, type RoutedRules } from '../../engine/routed-rules.ts';
 import type { Inspector } from '../../members/postgres/top/inspector.ts';
 import { keepMemberReserve } from './reserves.ts';
 import { archivedBySlot } from './upkeep.ts';
@@ -372,6 +374,13 @@ export class HostMembers {
     if (!this.#running.has(key)) await this.#options.placed();
     const routed = routedRules(spec, group);
     const volume = volumeSpecOf(spec, group, member);
+    const tls = this.#tlsOf(group, spec.hosts[member.host]?.address ?? '', engine.major, routed);
+    // The coordinators of such an agent show no certificate.
+    const lacksWay = Object.entries(this.#options.view.agents ?? {}).some(
+      ([host, { release }]) =>
+        release != null && lacking([{ host, release }], 'strict-access').length > 0,
+    );
+    const byCertificate = routed?.byCertificate === true && tls.server !== null && !lacksWay;
     const orders: Orders = {
       engine,
       goal: goalOf(member, stopped),
@@ -392,7 +401,8 @@ export class HostMembers {
         this.#options.view.site.document.handOver !== null && { leavesSite: true }),
       ...(this.#options.view.awaitsCutOff(record.group) && { keepsClientsOut: true }),
       ...(hasOneHost(this.#options.view) && { isOnlyHost: true }),
-      tls: this.#tlsOf(group, spec.hosts[member.host]?.address ?? '', engine.major, routed),
+      tls,
+      ...(spec.strictAccess && { strict: { admitsHosts: admitsHosts(spec, byCertificate) } }),
       ...(routed && { routed }),
       ...(volume?.kind === 'ceph' && { ceph: cephOrders(volume, record, member.name) }),
     };
@@ -497,8 +507,9 @@ export class HostMembers {
     const trusted = `${ca()}${view.site?.document.peer.ca ?? ''}`;
     const kind = serverTls(group.settings);
     return {
-      ca: trusted,
-      remote: remoteTlsOf(kind, trusted),
+      ca: `${trusted}${ownAuthorities(group)}`,
+      // The roots of the other site's own certificate are not known here, so SCRAM has to do.
+      remote: remoteTlsOf(view.site === null ? group : { settings: group.settings }, trusted),
       server:
         group.usesCitus ||
         trustsRouters(group) ||

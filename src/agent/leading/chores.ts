@@ -1,5 +1,11 @@
 /** The periodic tasks that run only while this agent is the leading agent. */
 import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
+import {
+  AccessTightener,
+  LOOK_EVERY_MS,
+  noteAuthorities,
+  type TightenNeeds,
+} from '../access/tighten.ts';
 import { noteCommit } from '../change/commit.ts';
 import { noteEngine } from '../change/engine.ts';
 import { type DriftNeeds, watchDrift } from '../declared/drift.ts';
@@ -14,6 +20,7 @@ import type { Primaries } from '../live/primaries.ts';
 
 type ChoreNeeds = UpkeepNeeds &
   DriftNeeds &
+  TightenNeeds &
   Needs<'store' | 'enrolment' | 'transport' | 'isDecider' | 'credentials' | 'tell'> & {
     changes: ChangeRunner;
     primaries: Primaries;
@@ -46,6 +53,11 @@ export class Chores {
       await noteEngine(this.#agent);
       await noteCommit(this.#agent);
     });
+    const tightener = new AccessTightener(this.#agent);
+    this.every(LOOK_EVERY_MS, 'tightening the access rules', () => tightener.look());
+    this.every(LOOK_EVERY_MS, 'recording the roots of certificates', () =>
+      noteAuthorities(this.#agent),
+    );
     const { primaries } = this.#agent;
     this.every(Infinity, 'storing the changes of primary', () => primaries.store(), primaries.due);
     this.every(1_000, 'measuring', async () => this.#agent.history.measure());

@@ -93,6 +93,7 @@ export interface Heard {
   names?: ReportRequest['names'];
   monitor?: ReportRequest['monitor'];
   notices?: ReportRequest['notices'];
+  certificates?: ReportRequest['certificates'];
   /** How far the host's clock is ahead of this one's, less the time that the report took. */
   clockAheadMs?: number;
   lockOut?: ReportRequest['lockOut'];
@@ -218,6 +219,7 @@ export class Decider {
       names: request.names,
       monitor: request.monitor,
       notices: request.notices,
+      certificates: request.certificates,
       lockOut: request.lockOut,
       ...(request.time !== undefined && { clockAheadMs: request.time - Date.now() }),
       ...(request.recovering === true && { recovering: true }),

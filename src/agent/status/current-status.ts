@@ -5,6 +5,7 @@ import { sleep } from '../../system/lifecycle.ts';
 import { isAwaiting, isHeard, reportsHeard, type Hearing } from '../leading/heard.ts';
 import { leaderless } from '../../common/rpc/silence.ts';
 import { keptCredentials } from '../membership/departed.ts';
+import { looseReasons } from '../access/reasons.ts';
 import type { Findings } from './findings.ts';
 import { statusOf } from './status.ts';
 import { releaseOf } from '../leading/releases.ts';
@@ -74,6 +75,7 @@ export async function currentStatus(
       const context = view.cluster?.document.stopped ? null : decider.contextOf(group);
       return context === null ? [] : sharingReasons(context);
     },
+    loose: (group) => looseReasons(view, agent.findings, group),
     volumes: measured,
     engine: agent.members.engine,
     upgradedEngine: (group) => agent.members.engineOf(group),

@@ -1,4 +1,8 @@
 /** What an agent finds out about machines: the troubles of its own host, and why other hosts are silent. */
+import { readRoot } from '../../common/identity/own-root.ts';
+import type { ReportRequest } from '../../contract/reports.ts';
+import { ownCertificates } from '../../decide/cluster/authorities.ts';
+import { toReport } from '../../system/errors.ts';
 import { reason, type Reason } from '../../model/health.ts';
 import { lacksDescriptors } from '../../system/descriptors.ts';
 import { readFile } from '../../system/paths/fs.ts';
@@ -6,7 +10,7 @@ import { reportsOf, type Services } from '../host/services.ts';
 import type { Needs } from '../needs.ts';
 import { Silences } from './silences.ts';
 
-export type FindingsNeeds = Needs<'config' | 'members'> & { services: Services };
+export type FindingsNeeds = Needs<'config' | 'members' | 'view'> & { services: Services };
 
 /** Unlike childrenOf(), this does not read the files of every process. */
 async function withChildren(pid: number): Promise<number[]> {
@@ -18,6 +22,29 @@ export class Findings {
   readonly silences = new Silences();
   /** For the agent's report. */
   notices: Reason[] = [];
+  certificates: NonNullable<ReportRequest['certificates']> = [];
+  /** On the leading agent: why groups are not tightened yet. */
+  readonly access = new Map<string, Reason[]>();
+  /** On the leading agent: why a certificate is not verified, by the group and the file. */
+  unverified = new Map<string, string>();
+
+  async refreshCertificates({ config: { host }, view }: FindingsNeeds): Promise<void> {
+    const spec = view.cluster?.document.spec;
+    const found = Object.values(spec?.groups ?? {}).flatMap((group) =>
+      ownCertificates(spec!, group)
+        .filter(({ hosts }) => hosts.includes(host))
+        .map(({ file }) =>
+          readRoot(file, spec!.hosts[host]!.address, group.settings['ssl_ca_file']).then(
+            (root) => ({ group: group.name, file, root }),
+            (error: unknown) => {
+              const { message, hint } = toReport(error);
+              return { group: group.name, file, problem: `on ${host}, ${message} (${hint})` };
+            },
+          ),
+        ),
+    );
+    this.certificates = await Promise.all(found);
+  }
 
   /**
    * Renews `notices` with the programs on this host that have run out of file descriptors, and the

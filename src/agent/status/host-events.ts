@@ -49,6 +49,9 @@ export function watchHosts(
   const events = new HostEvents(agent);
   agent.chores.every(EVERY_MS, 'recording unreachable hosts', () => events.record());
   life.every(EVERY_MS, 'looking for the majority', () => events.look());
+  life.every(EVERY_MS, "reading the user's certificates", () =>
+    agent.findings.refreshCertificates(agent),
+  );
   life.every(DESCRIPTORS_MS, 'counting descriptors', async () => {
     const { agentLacksDescriptors } = await agent.findings.refreshNotices(agent);
     // Such an agent could neither send an alert nor open a connection to another host.

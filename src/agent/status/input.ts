@@ -27,6 +27,8 @@ export interface StatusInput {
   archive?: (group: string, index: number) => ArchiveReport | null;
   /** The last report about the group's router on a host; null if it is missing or too old. */
   router?: (group: string, host: string) => RouterReport | null;
+  /** What keeps the group's access rules or certificates from being as strict as they should be. */
+  loose?: (group: string) => Reason[];
   adoption?: AdoptionStatus | undefined;
   agents: readonly AgentAddress[];
   /** When each agent last reported. */

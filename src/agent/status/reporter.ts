@@ -37,7 +37,15 @@ export interface ReporterOptions {
   /** The reports about this host's archivers and routers, host names, and the agent's recovery. */
   services?: () => Pick<
     ReportRequest,
-    'archives' | 'routers' | 'names' | 'notices' | 'time' | 'lockOut' | 'recovering' | 'stopping'
+    | 'archives'
+    | 'routers'
+    | 'names'
+    | 'notices'
+    | 'certificates'
+    | 'time'
+    | 'lockOut'
+    | 'recovering'
+    | 'stopping'
   >;
   /** Adds to each report, and learns of the answers of a leading agent. */
   monitor?: Pick<Monitor, 'report' | 'answered'>;

@@ -170,6 +170,7 @@ function groupStatus(input: StatusInput, spec: GroupSpec): GroupStatus {
     .filter(({ kind }) => kind === 'pgbouncer')
     .flatMap(({ id }) => pgbouncers.map(({ host }) => ({ ...input.router?.(id, host), host })));
   found.push(...pgBouncerReasons(input.document!, spec, pooling));
+  found.push(...(input.loose?.(spec.name) ?? []));
   found.push(...(input.sharing?.(spec.name) ?? []));
   found.push(...members.flatMap(({ name }) => lockReasons(reportOf(name))));
   const slots = record === null ? [] : slotsOf(spec, record, reportOf);

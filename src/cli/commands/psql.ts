@@ -90,7 +90,8 @@ export const define: Define = (command) => {
       if (user === undefined) warnOfPassword(context, groups);
       const chosen = options.member === undefined ? null : chooseMember(groups, options.member);
       const group = chosen?.group ?? chooseClientGroup(groups, options.group);
-      const account = await loginOf(context, cluster, group, user);
+      const through = options.endpoint ?? (chosen === null && group.sharding ? 'rw' : null);
+      const account = await loginOf(context, cluster, group, through, user);
       // Before version 16, psql would reveal the password to an impostor on a loopback port. It
       // then verifies the certificate of a router, and reaches members by their sockets.
       const insistsOnScram = hasRequireAuth((await psqlMajor(searched)) ?? 0);

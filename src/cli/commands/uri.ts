@@ -1,7 +1,6 @@
 import { behindEndpoint, NAMED_ENDPOINTS } from '../../contract/proxies.ts';
 import type { Define } from '../command.ts';
 import { loginOf, refuseBoth, warnOfPassword } from '../connect.ts';
-import { libpqTls } from '../../common/client/access.ts';
 import { chooseClientGroup, chooseMember } from '../../decide/cluster/names.ts';
 import {
   answering,
@@ -44,7 +43,7 @@ export const define: Define = (command) => {
     .option('--format <form>', 'uri, env for a shell or a .env file, or jdbc (default: uri)')
     .option(
       '--ca <file>',
-      'have the client verify the server with this file, which is its copy of the output of `pgorbit ca`, or of the authority of your own certificate',
+      'have the client verify the server with this file, which is its copy of the output of `pgorbit ca`',
     )
     .option('-m, --member <name>', 'name only this member')
     .option(
@@ -82,10 +81,16 @@ export const define: Define = (command) => {
       const group = chosen?.group ?? chooseClientGroup(status.groups, options.group);
       const spec = (await cluster.document()).spec.groups[group.name];
       const proxy = chosen === null ? behindEndpoint(endpoint, group, spec).settings : null;
-      const account = await loginOf(context, cluster, group, user, options.db);
+      const account = await loginOf(
+        context,
+        cluster,
+        group,
+        chosen === null ? endpoint : null,
+        user,
+        options.db,
+      );
       const uriOptions: UriOptions = {
-        // Only the user knows the authority of an own certificate.
-        account: proxy?.certificate ? { ...account, libpqTls: libpqTls('own', '') } : account,
+        account,
         database: options.db ?? onlyDatabaseOf(user, spec) ?? 'postgres',
         balance: options.balance === true,
         here: cluster.file.agents.map(({ host }) => host),

@@ -35,6 +35,8 @@ import { VOLUME_KINDS } from '../../volume/kinds.ts';
 import { newNotifyFiles } from '../../decide/notify/targets.ts';
 import { changedProxies } from '../../decide/cluster/routers.ts';
 import { refuseUnfitVersion, requirePgBouncer } from '../../engine/pgbouncer.ts';
+import { ownCertificates, type OwnCertificate } from '../../decide/cluster/authorities.ts';
+import { readRoot } from '../identity/own-root.ts';
 import { readOwnCertificate } from '../identity/own-certificate.ts';
 import { readWebhook } from '../notify/webhook.ts';
 import { archivesOf } from '../../contract/repositories.ts';
@@ -115,9 +117,28 @@ export async function checkMachine(input: CheckInput): Promise<HostCheck> {
       await refuseBadSettings(engine, after);
       await refuseUndeclarable(engine, hosts, before, after);
       await refuseLockouts(engine, hosts, before, after);
+      // A rescue goes on, and its group is degraded.
+      if (input.isInherited !== true && input.origin === undefined)
+        await refuseUnverifiable(hosts, before, after);
     },
   ]);
   return found;
+}
+
+/** A host that has the servers' certificate already keeps it, and its group is degraded. */
+async function refuseUnverifiable(
+  hosts: readonly string[],
+  before: ClusterSpec | null,
+  after: ClusterSpec,
+): Promise<void> {
+  const ofServers = (spec: ClusterSpec | null, name: string): OwnCertificate | undefined =>
+    spec?.groups[name] && ownCertificates(spec, spec.groups[name]).find((one) => one.isOfServers);
+  for (const { name, settings } of Object.values(after.groups)) {
+    const [old, now] = [ofServers(before, name), ofServers(after, name)];
+    for (const host of now?.hosts ?? [])
+      if (hosts.includes(host) && !(old?.file === now!.file && old.hosts.includes(host)))
+        await readRoot(now!.file, after.hosts[host]!.address, settings['ssl_ca_file']);
+  }
 }
 
 async function collect(checks: (() => Promise<void>)[]): Promise<ErrorReport[]> {

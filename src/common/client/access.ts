@@ -1,8 +1,15 @@
 /** The accounts of a cluster's PostgreSQL servers, and the TLS settings for connecting to them. */
-import { join } from 'node:path';
-import { remoteTlsOf, groupTls, type ServerTls } from '../../engine/server-tls.ts';
+import { dirname, join } from 'node:path';
+import {
+  isVerified,
+  ownAuthorities,
+  remoteTlsOf,
+  serverTls,
+  withCoordinators,
+} from '../../engine/server-tls.ts';
 import type { MemberStatus } from '../../model/api.ts';
-import type { Account } from '../../model/spec.ts';
+import type { Account, ClusterSpec, GroupSpec } from '../../model/spec.ts';
+import { readText, writeDurably } from '../../system/durable.ts';
 import { adminDir, memberDir } from '../../system/home.ts';
 import { socketFolder } from '../../system/socket-folder.ts';
 import { isLocal, type RemoteTls } from '../../wire/remote-tls.ts';
@@ -27,15 +34,14 @@ export type Logins = Record<'superuser' | 'agent' | 'replication' | 'monitor', L
 export async function fetchLogins(control: Control, cluster: ClusterState): Promise<Logins> {
   const { superuser, agent, replication, monitor } = await cluster.secrets();
   const { spec } = await cluster.document();
-  const kinds = new Set(Object.values(spec.groups).map(groupTls));
+  const groups = Object.values(spec.groups).flatMap(withCoordinators);
   // All groups are reached with the same TLS settings, so the group with the weakest TLS decides.
-  const kind = (['off', 'own'] as const).find((one) => kinds.has(one)) ?? 'cluster';
+  const remoteTls = remoteTlsOf(groups, cluster.authorities);
   const tls = {
-    remoteTls: remoteTlsOf(kind, cluster.authorities),
-    libpqTls: libpqTls(
-      kind,
-      cluster.authoritiesFile ?? join(adminDir(control.home, cluster.name), 'ca.crt'),
-    ),
+    remoteTls,
+    libpqTls: remoteTls
+      ? sslMode('ca' in remoteTls, await authoritiesFile(control, cluster, spec))
+      : {},
   };
   return {
     superuser: { ...superuser, ...tls },
@@ -45,11 +51,44 @@ export async function fetchLogins(control: Control, cluster: ClusterState): Prom
   };
 }
 
-export function libpqTls(kind: ServerTls, authorities: string): Record<string, string> {
-  if (kind === 'off') return {};
-  return kind === 'own'
-    ? { sslmode: 'require' }
-    : { sslmode: 'verify-full', sslrootcert: authorities };
+const sslMode = (verifies: boolean, sslrootcert: string): Record<string, string> =>
+  verifies ? { sslmode: 'verify-full', sslrootcert } : { sslmode: 'require' };
+
+/**
+ * The TLS parameters for libpq to reach one group.
+ * @param proxy the settings of the proxy on the way, which never shows the servers' certificate
+ */
+export function libpqTls(
+  group: GroupSpec,
+  proxy: Pick<NonNullable<GroupSpec['router']>, 'certificate'> | null | undefined,
+  authorities: string,
+): Record<string, string> {
+  if (serverTls(group.settings) === 'off') return {};
+  if (proxy == null) return sslMode(isVerified(group), authorities);
+  const file = proxy.certificate?.cert;
+  return sslMode(file === undefined || isVerified(group, file), authorities);
+}
+
+/** The authorities with which clients verify servers and proxies, as PEM. */
+export const serverAuthorities = (
+  { authorities }: Pick<ClusterState, 'authorities'>,
+  { groups }: ClusterSpec,
+): string => `${authorities.trimEnd()}\n${ownAuthorities(...Object.values(groups))}`;
+
+/**
+ * A file with serverAuthorities(). The roots of the user's certificates stay out of `ca.crt`, because
+ * the certificates of agents and administrators are verified with that.
+ */
+export async function authoritiesFile(
+  { home }: Control,
+  cluster: ClusterState,
+  spec: ClusterSpec,
+): Promise<string> {
+  const own = cluster.authoritiesFile ?? join(adminDir(home, cluster.name), 'ca.crt');
+  if (ownAuthorities(...Object.values(spec.groups)) === '') return own;
+  const [file, text] = [join(dirname(own), 'servers-ca.crt'), serverAuthorities(cluster, spec)];
+  if ((await readText(file)) !== text) await writeDurably(file, text, { mode: 0o644 });
+  return file;
 }
 
 /**

@@ -16,6 +16,7 @@ export type Inherited = Record<'cluster' | 'host' | 'group' | 'member', Keys>;
 const AS_WRITTEN = new Set([
   'databases',
   'require_tls',
+  'verify_tls',
   'failover',
   'election_timeout',
   'election_delay',
@@ -47,7 +48,7 @@ export function inheritedKeys(
         format,
         heartbeat: heartbeatMs && formatDuration(heartbeatMs),
       })),
-      enforce_pg_hba: spec.enforceHba === true ? undefined : false,
+      enforce_pg_hba: spec.enforceHba === false ? false : undefined,
     },
     host: { port: agentPort, metrics_port: metricsPort, console_port: consolePort, zone },
     member: { health_port: member.healthPort, tags: member.tags },

@@ -1,4 +1,5 @@
 /** Compares the spec in force with the one that is wanted. Pure. */
+import { tightened } from '../../manifest/access.ts';
 import { withoutEarlyQuorum } from './commit.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
@@ -91,14 +92,12 @@ export const scheduleWarnings = (spec: ClusterSpec): string[] =>
   );
 
 /** Adds the defaults that only a new cluster gets. */
-export const asNewCluster = (spec: ClusterSpec): ClusterSpec => ({
-  enforceHba: true,
-  ...fitConnections(null, withCronInWorkers(null, spec)),
-});
+export const asNewCluster = (spec: ClusterSpec): ClusterSpec =>
+  tightened(fitConnections(null, withCronInWorkers(null, spec)));
 
 /**
  * Returns `wanted` with what was chosen earlier and the manifest leaves open: the ports, the
- * major version, and whether the rules for pg_hba.conf are enforced.
+ * major version, and how strictly access is controlled.
  */
 export const keepChoices = (
   before: ClusterSpec,
@@ -107,6 +106,7 @@ export const keepChoices = (
   status: StatusDocument | null,
 ): ClusterSpec => ({
   ...(before.enforceHba !== undefined && { enforceHba: before.enforceHba }),
+  ...(before.strictAccess && { strictAccess: true }),
   ...keepMajor(
     before,
     withoutEarlyQuorum(

@@ -35,6 +35,7 @@ const KEYS: readonly [key: string, Feature, IsNew][] = [
   ['enforce_pg_hba', 'enforce-hba', ({ enforceHba: was }, now) => (now.enforceHba ?? was) !== was],
   ['reinit', 'manual-reinit', inEachGroup('reinit')],
   ['switchover_may_lose', 'consent-to-losses', inEachGroup('switchoverMayLose')],
+  ['verify_tls', 'strict-access', inEachGroup('skipsVerification')],
   ['pgbouncer', 'pgbouncer', inEachGroup('pgbouncer')],
   ['cves', 'pgbouncer', inAnyGroup((group) => group.pgbouncer?.cves)],
   [

@@ -12,12 +12,14 @@ import { archivesOf, hasSeveral, repositoriesOf } from '../../contract/repositor
 
 const TOLERATED: ProblemCode[] = ['page-damaged', 'slot-lost', 'wraparound', 'wal-lost'];
 
-/** These stay until a person acts, and PgBouncer serves clients meanwhile. */
-const OF_PGBOUNCER = new Set<ReasonCode>([
+/** These stay until a person acts, and clients are served meanwhile. */
+const AWAITS_PERSON = new Set<ReasonCode>([
   'pgbouncer-full',
   'pgbouncer-mode-unwritten',
   'pgbouncer-vulnerable',
   'pgbouncer-trusted',
+  'access-loose',
+  'certificate-unverified',
 ]);
 
 /**
@@ -33,7 +35,7 @@ const isTolerated = ({ code, severity, parameters }: Reason, despiteProblems: bo
       code === 'member-stopped' ||
       code === 'loss-open' ||
       code === 'backup-problem' ||
-      OF_PGBOUNCER.has(code);
+      AWAITS_PERSON.has(code);
 
 /**
  * Lists why the cluster is not yet healthy or does not match `spec`: one phrase for each member or
@@ -62,6 +64,9 @@ export function missing(
       .map((member) => memberLeaving(member).message);
     const all = [...members, ...leaving];
     if (all.length > 0) return all;
+    // Until then, the URIs would not verify.
+    const unread = groupReasons(group).find(({ code }) => code === 'certificate-unread');
+    if (unread !== undefined) return [unread.message];
     // The group counts as healthy until an archiver that has just started finds a fault.
     // A standby site has none.
     const archives = onlyFollows(status) ? [] : archivesOf(group);
@@ -70,7 +75,7 @@ export function missing(
     const isSpared = archives.some(({ state, error }) => state === 'streaming' && !error);
     const { state } = healthOf(
       groupReasons(group).filter(
-        ({ code }) => !OF_PGBOUNCER.has(code) && code !== 'backup-problem',
+        ({ code }) => !AWAITS_PERSON.has(code) && code !== 'backup-problem',
       ),
     );
     if (early !== undefined && (state === 'healthy' || isSpared))

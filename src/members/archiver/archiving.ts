@@ -2,7 +2,7 @@
  * What an agent decides about a group's archiver: its configuration, the next step, the report, and
  * the events. Pure.
  */
-import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import { remoteTlsOf } from '../../engine/server-tls.ts';
 import type { ErrorReport } from '../../system/errors.ts';
 import { archiveSlot } from '../../model/backups.ts';
 import type { GroupRecord } from '../../model/record.ts';
@@ -41,7 +41,7 @@ export function archiverFile({
   const settings = repositoryAt(spec, archive.to)?.archive;
   // The record follows the manifest a moment later. Without its settings, an archiver would lack its key.
   if (spec !== undefined && settings === undefined) return null;
-  const remoteTls = remoteTlsOf(serverTls(spec?.settings ?? {}), ca);
+  const remoteTls = remoteTlsOf(spec, ca);
   return {
     cluster,
     clusterId,

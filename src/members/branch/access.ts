@@ -2,6 +2,7 @@
 import { createHmac } from 'node:crypto';
 import { PATIENT } from '../../backup/copy/cut-off.ts';
 import { parseRule, selectorOf } from '../../engine/hba-rule.ts';
+import { tlsBefore } from '../../engine/hba.ts';
 import { setPassword, setUpAccounts } from '../../engine/accounts.ts';
 import type { Sql } from '../../engine/sql.ts';
 import type { Account, Accounts } from '../../model/spec.ts';
@@ -52,15 +53,18 @@ export async function replacePasswords(
  * branch's password, whichever method admits them to the source. Pure.
  * @param tls whether other machines must use TLS
  * @param superuser the rules that name this role are for the console's operators, too
+ * @param isStrict whether `tls` also holds for those whom a rule admits
  */
 export function branchHba(
   rules: readonly string[],
   agentUser: string,
   tls: boolean,
   superuser = 'postgres',
+  isStrict = true,
 ): string {
   const lines = [
     `local all "${agentUser}" ${SCRAM}`,
+    ...(tls && isStrict ? tlsBefore(rules) : []),
     ...rules.map((rule) => withPassword(rule, superuser)),
     `local all all ${SCRAM}`,
     `host all all 127.0.0.1/32 ${SCRAM}`,

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import { activeLibraries } from '../../engine/extensions.ts';
+import { tlsBefore } from '../../engine/hba.ts';
 import { branchHba } from './access.ts';
 import { nextStep, type BranchFacts, type BranchStep } from './next-step.ts';
 
@@ -35,6 +36,7 @@ it("keeps the manifest's rejections, and asks all others for the password", () =
   ];
   expect(branchHba(rules, 'agent', true).split('\n')).toEqual([
     'local all "agent" scram-sha-256',
+    ...tlsBefore(rules),
     'local all app scram-sha-256',
     'host shop,"my db" "all" 10.0.0.0 255.0.0.0 scram-sha-256',
     'hostssl all all samenet scram-sha-256',

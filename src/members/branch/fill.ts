@@ -3,7 +3,7 @@ import type { Copy, CopyStart } from '../../backup/copy/copy.ts';
 import type { BranchFile } from '../../contract/copies.ts';
 import type { Marker } from '../../contract/member-files.ts';
 import { volumeSpecOf } from '../../decide/group/on-volume.ts';
-import { remoteTlsOf, serverTls } from '../../engine/server-tls.ts';
+import { remoteTlsOf } from '../../engine/server-tls.ts';
 import type { BranchData } from '../../model/branch.ts';
 import type { GroupRecord, MemberRecord } from '../../model/record.ts';
 import type { GroupSpec } from '../../model/spec.ts';
@@ -111,7 +111,7 @@ async function serverOf(
   volume: BranchFile['volume'],
 ): Promise<NonNullable<Source['server']>> {
   const { secrets } = context.documents();
-  const at = { host, port, remoteTls: remoteTlsOf(serverTls(group.settings), context.ca()) };
+  const at = { host, port, remoteTls: remoteTlsOf(group, context.ca()) };
   const { major } = await context.engine(group.name);
   return {
     member: name,

@@ -120,7 +120,15 @@ export async function admitClients(
   const group = document.spec.groups[file.group];
   const tls = group?.requireTls !== false && tlsOf(context, file) !== 'off';
   const changed = [
-    await copy.admit(branchHba(group?.hba ?? [], secrets.agent.user, tls, secrets.superuser.user)),
+    await copy.admit(
+      branchHba(
+        group?.hba ?? [],
+        secrets.agent.user,
+        tls,
+        secrets.superuser.user,
+        document.spec.strictAccess === true,
+      ),
+    ),
     await renewCertificate(context, file, copy),
   ];
   if (changed.includes(true) && copy.pid !== null) sendSignal(copy.pid, 'SIGHUP');

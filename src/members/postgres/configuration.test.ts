@@ -84,6 +84,9 @@ describe('configurationOf', () => {
     const near: Goal = { ...follow, upstream: { member: 'n1', address: '127.0.0.1', port: 1 } };
     expect(sslmode({})).toBe('verify-full');
     expect(sslmode({ settings: { ssl_cert_file: 'mine.crt' } })).toBe('require');
+    expect(sslmode({ settings: { ssl_cert_file: '/mine.crt' }, verifies: true })).toBe(
+      'verify-full',
+    );
     expect(sslmode({ settings: { ssl: 'off' } })).toBeUndefined();
     expect(sslmode({ goal: near })).toBeUndefined();
     expect(sslmode({ goal: near, major: 15 }), 'in place of require_auth').toBe('verify-full');

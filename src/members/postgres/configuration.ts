@@ -46,6 +46,8 @@ export interface ConfigurationInput {
   files: CredentialFiles;
   /** Null if connections are not encrypted. `serves` says whether this server has a certificate. */
   tls: { serves: boolean } | null;
+  /** Whether `files.authorities` has the roots of a certificate that `settings` name. */
+  verifies?: boolean;
   restoreCommand: string;
   /** Whether commits in this group wait for a majority of the voters. */
   quorum: boolean;
@@ -182,13 +184,13 @@ export const keepsLogicalSlots = (input: Pick<ConfigurationInput, 'major' | 'set
 
 /**
  * The libpq parameters for TLS. libpq checks the server's certificate, and the host name in it,
- * only on request ("SSL Support"). A user's own certificates may come from any authority, so they
- * are not checked. Without `sslmode`, libpq uses TLS if the server offers it.
+ * only on request ("SSL Support").
+ * Without `sslmode`, libpq uses TLS if the server offers it.
  */
-function sslMode({ settings, files }: ConfigurationInput): Record<string, string> {
+function sslMode({ settings, files, verifies }: ConfigurationInput): Record<string, string> {
   const kind = serverTls(settings);
   if (kind === 'off') return {};
-  return kind === 'own'
+  return kind === 'own' && verifies !== true
     ? { sslmode: 'require' }
     : { sslmode: 'verify-full', sslrootcert: files.authorities };
 }
@@ -223,9 +225,13 @@ function conninfo(input: ConfigurationInput, upstream: Endpoint, name: string): 
   });
 }
 
-const protection = (input: ConfigurationInput, { address }: Endpoint): Record<string, string> => ({
+const protection = (
+  input: ConfigurationInput,
+  { address, site }: Endpoint,
+): Record<string, string> => ({
   ...(input.tls !== null && needsCertificate(address, input.major)
-    ? sslMode(input)
+    ? // The roots of the other site's own certificate are not known here.
+      sslMode(site === undefined ? input : { ...input, verifies: false })
     : input.trustsRouters === true && { sslmode: 'disable' }),
   // Otherwise a process that takes the port of a stopped upstream could ask for the password.
   ...(hasRequireAuth(input.major) ? { require_auth: 'scram-sha-256' } : {}),

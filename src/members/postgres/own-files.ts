@@ -2,8 +2,8 @@
 import type { Configuration } from '../../engine/data-directory.ts';
 import { renderHba, renderIdent, ROOT_MAP } from '../../engine/hba.ts';
 import { resetNotes } from '../../engine/resets.ts';
-import { hasProxy } from '../../engine/routed-rules.ts';
-import { trustsRouters } from '../../engine/server-tls.ts';
+import { hasProxy, needsCoordinator } from '../../engine/routed-rules.ts';
+import { isVerified, trustsRouters } from '../../engine/server-tls.ts';
 import type { Goal } from '../../model/record.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 import { traitsOf, walRootOf } from '../../model/storage.ts';
@@ -38,6 +38,7 @@ export function ownSettings(
     source: environment.secrets.adoption?.server,
     files: credentialFiles(home),
     tls: orders.tls === undefined ? null : { serves: orders.tls.server !== null },
+    verifies: isVerified(orders.spec),
     // On local storage there is no other member's WAL to restore. PostgreSQL would nevertheless run
     // the command several times in each promotion, and whenever it waits for WAL.
     restoreCommand: traitsOf(place).readsLeftWal ? restoreCommand(home) : '',
@@ -85,6 +86,11 @@ export const ownAccess = ({
     citus: orders.spec.usesCitus && orders.tls?.server != null,
     trustsRouters: trustsRouters(orders.spec) && orders.tls?.server != null,
     tls: orders.tls?.required === true,
+    isTlsStrict: orders.strict !== undefined,
+    closed:
+      orders.strict && needsCoordinator(orders.spec)
+        ? { ...orders.strict, superuser: secrets.superuser.user }
+        : undefined,
     rootAs: admitsRoot(orders) ? secrets.agent.user : undefined,
   }),
   ident: renderIdent([

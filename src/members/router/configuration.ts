@@ -25,7 +25,12 @@ import { type AddressBook, knownIps } from '../../system/addresses.ts';
 import { parseRule } from '../../engine/hba-rule.ts';
 import { isTrustingTcp, pgBouncerRules } from '../../engine/pgbouncer-rules.ts';
 import { pgBouncerConnections } from '../../manifest/connections.ts';
-import { groupsBehind, routedRules, takeCertificate } from '../../engine/routed-rules.ts';
+import {
+  groupsBehind,
+  needsCoordinator,
+  routedRules,
+  takeCertificate,
+} from '../../engine/routed-rules.ts';
 import { relaysOf } from '../../manifest/access.ts';
 
 export interface RouterInput {
@@ -74,7 +79,7 @@ export function proxyConfig(input: RouterInput): ProxyConfig | null {
   const { endpoints, ...common } = listening;
   const { connections, clients, waitMs, maxLagMs, consistency } = proxy.settings;
   const { workers = ROUTER.workers, certificate, limits, idleMs } = proxy.settings;
-  const remoteTls = remoteTlsOf(serverTls(group.settings), ca) ?? null;
+  const remoteTls = remoteTlsOf(groupsBehind(spec, group), ca) ?? null;
   return {
     ...common,
     ...(proxy.kind === 'router'
@@ -109,7 +114,7 @@ export function proxyConfig(input: RouterInput): ProxyConfig | null {
     // A Citus node requires the node certificate on connections from any host of the cluster.
     remoteTls: remoteTls && { ...remoteTls, ...(group.usesCitus && nodeCertificate(secrets)) },
     ...(trustsRouters(group) && { loginKey: routerAuthority(secrets).key }),
-    ...(group.hba && { ways: waysOf(input, group) }),
+    ...((group.hba ?? needsCoordinator(group)) && { ways: waysOf(input, group) }),
     ...(spec.monitoring && { monitoring: true }),
   };
 }
@@ -154,7 +159,7 @@ function pgBouncerConfig(
   // On a loopback address, the certificate comes a moment later, and would need a restart.
   if (tls !== 'off' && listening.tls === null) return null;
   const secrets = ownAccounts(input.secrets);
-  const remoteTls = remoteTlsOf(tls, input.ca) ?? null;
+  const remoteTls = remoteTlsOf(group, input.ca) ?? null;
   const rules = group.hba ?? [];
   const showsCertificate = routedRules(spec, group)?.byCertificate === true;
   return {
@@ -196,12 +201,13 @@ function waysOf({ spec, ca, secrets }: RouterInput, group: GroupSpec): WaysConfi
     ...(takeCertificate(groupsBehind(spec, group)) && {
       certificateKey: routerAuthority(accounts).key,
     }),
-    ...(spec.enforceHba === true && {
-      relay: {
-        key: relayKey(accounts),
-        ca: serverTls(group.settings) === 'off' ? null : ca,
-        routers: Object.fromEntries(routers),
-      },
-    }),
+    ...(spec.enforceHba === true &&
+      group.hba && {
+        relay: {
+          key: relayKey(accounts),
+          ca: serverTls(group.settings) === 'off' ? null : ca,
+          routers: Object.fromEntries(routers),
+        },
+      }),
   };
 }

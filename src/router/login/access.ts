@@ -81,8 +81,8 @@ export class AccessRules {
   async admit(client: Stranger): Promise<void> {
     const { address, user, database, isEncrypted } = client;
     const who = `host "${address}", user "${user}", database "${database}", ${isEncrypted ? 'SSL encryption' : 'no encryption'}`;
-    for (const rule of this.#rules) {
-      if (!(await this.#applies(rule, client))) continue;
+    const rule = await this.ruleFor(client);
+    if (rule !== undefined) {
       const { method, options } = rule;
       if (PASSWORDS.has(method) && options.length === 0) return;
       throw method === 'reject'
@@ -94,6 +94,12 @@ export class AccessRules {
     }
     if (client.replicates)
       throw new ClientError('28000', `no pg_hba.conf entry for replication connection from ${who}`);
+  }
+
+  /** The first rule that matches. */
+  async ruleFor(client: Stranger): Promise<Rule | undefined> {
+    for (const rule of this.#rules) if (await this.#applies(rule, client)) return rule;
+    return undefined;
   }
 
   async #applies(rule: Rule, client: Stranger): Promise<boolean> {

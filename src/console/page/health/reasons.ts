@@ -59,6 +59,11 @@ const WORDS: Record<ReasonCode, [en: string, zh: string]> = {
     'a trust rule lets clients of PgBouncer act as another role',
     '有 trust 规则可能让 PgBouncer 的客户端冒充其他角色',
   ],
+  'access-loose': [
+    'stricter access rules would lock a client out',
+    '收紧访问规则会把某个客户端挡在外面',
+  ],
+  'certificate-unverified': ["the certificate %s can't be verified", '无法验证证书 %s'],
   'archive-failing': ['WAL is not archived', 'WAL 没有归档'],
   'backup-problem': ['the backups need attention', '备份需要注意'],
   'adoption-problem': ['the adoption needs attention', '迁入外部服务器时遇到问题'],
@@ -80,6 +85,8 @@ const WORDS: Record<ReasonCode, [en: string, zh: string]> = {
     'no failover if the host with most voters is lost',
     '多数投票成员在同一台主机上，它宕机后不会故障切换',
   ],
+  'access-due': ['the access rules are about to be tightened', '访问规则即将收紧'],
+  'certificate-unread': ['the certificate %s is being read', '正在读取证书 %s'],
   'quorum-due': [
     'quorum commit begins once all agents are upgraded',
     '所有 agent 升级后启用多数派提交',

@@ -1,7 +1,7 @@
 /** The routes that tell an application how to connect. */
 import * as z from 'zod';
 import { behindEndpoint, NAMED_ENDPOINTS } from '../../../contract/proxies.ts';
-import { libpqTls } from '../../../common/client/access.ts';
+import { libpqTls, serverAuthorities } from '../../../common/client/access.ts';
 import { databasesOf, endpointConnection } from '../../../control/observe/uri.ts';
 import { chooseClientGroup } from '../../../decide/cluster/names.ts';
 import { serverTls } from '../../../engine/server-tls.ts';
@@ -37,7 +37,7 @@ export const ways = route({
           account: {
             user: '',
             password: null,
-            libpqTls: libpqTls(hasOwnCertificate ? 'own' : tls, CA_FILE),
+            libpqTls: groupSpec ? libpqTls(groupSpec, proxy, CA_FILE) : {},
           },
           database: '',
           // A router has a certificate on every address, whichever its servers have.
@@ -48,7 +48,7 @@ export const ways = route({
     });
     return {
       group: group.name,
-      ca: cluster.authorities,
+      ca: serverAuthorities(cluster, spec),
       roles: roles.map((role) => ({
         name: role.name,
         databases: databasesOf(role.name, databases),

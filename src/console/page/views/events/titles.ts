@@ -10,6 +10,7 @@ type Titled = { kind: string; member: string | null };
 
 export const TITLES: Readonly<Record<string, Titles>> = {
   'access-rule-invalid': ['访问规则无效'],
+  'access-tightened': ['访问规则已收紧'],
   'accounts-restored': ['已恢复被改动的账号'],
   'address-changed': ['主机名指向了新地址'],
   'admin-joined': ['新的管理机已登录'],
