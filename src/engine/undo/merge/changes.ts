@@ -124,12 +124,18 @@ export function inGmt(verb: string, statements: readonly string[]): string[] {
 export const failIf = (condition: string, message: string): string =>
   `IF ${condition} THEN\n  RAISE USING MESSAGE = ${quoteLiteral(message.replaceAll(/[\p{C}"]/gu, ''))};\nEND IF`;
 
-/** A statement of PL/pgSQL. */
-export const refuseLossy = ({ column, rows, isLossy }: NonNullable<Definition['recast']>): string =>
-  failIf(
-    `EXISTS (SELECT FROM ${rows} AND ${isLossy})`,
-    `others have written values into ${column} that its former type would change`,
-  );
+/** Statements of PL/pgSQL that fail unless a cast keeps the meaning of what others have written. */
+export function refuseRecast(recast: NonNullable<Definition['recast']>): string {
+  const { column, rows, isLossy, wasConverted } = recast;
+  const lossy = `others have written values into ${column} that its former type would change`;
+  const converted = `the mistake has done more than cast ${column}, and others have written values since; correct those, cast the column to its former type yourself, and merge again`;
+  // A former value that has no cast was converted, too.
+  return `${failIf(`EXISTS (SELECT FROM ${rows} AND ${isLossy})`, lossy)};
+IF EXISTS (SELECT FROM ${rows}) THEN BEGIN
+${failIf(wasConverted, converted)};
+EXCEPTION WHEN data_exception THEN ${failIf('true', converted)};
+END; END IF;`;
+}
 
 export function block(body: string): string {
   let tag = '$$';

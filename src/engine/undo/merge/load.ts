@@ -83,6 +83,28 @@ function writtenSince(
   return `${rows} AND NOT EXISTS (SELECT FROM ${one.tables.get(written)!.name} b WHERE ${former} = ${keyText(names.map((name) => `t.${name}`))})`;
 }
 
+/**
+ * Whether the mistake has left values that are no casts of the former ones, as after USING price * 100.
+ * @param sides the column's label and type before the mistake, and after it
+ */
+function wasConverted(
+  { recorded: { record }, tables }: Resolved,
+  convert: Convert,
+  ...sides: [label: string, type: Type][]
+): string {
+  const changed = sides[1]![1];
+  const [former, later] = sides.map(([label, type], at) => {
+    const table = tables.get([record.lost, record.written][at] ?? '');
+    const stored = table?.columns.find((column) => column.label === label);
+    if (table === undefined || stored === undefined) return null;
+    const name = `b.${quoteIdent(label)}`;
+    const own = `${convert(name, stored.type, type)}::${type.base}`;
+    const value = at === 0 ? `${convert(own, type, changed)}::${changed.base}` : own;
+    return `SELECT ${keyText([value])} COLLATE "C" FROM ${table.name} b WHERE num_nulls(${name}) = 0`;
+  });
+  return former && later ? `EXISTS (${later} EXCEPT ALL ${former})` : 'false';
+}
+
 /** Gives `target` the columns that a mistake has dropped, and the types that it has changed. Pure. */
 function redefine(target: Target, one: Resolved, convert: Convert): void {
   const { before, after } = one.recorded.record;
@@ -131,6 +153,12 @@ function redefine(target: Target, one: Resolved, convert: Convert): void {
         column: `${target.name}.${column.name}`,
         rows: writtenSince(target, one, after, column),
         isLossy: `ROW(${forth})::text <> ROW(${column.name})::text`,
+        wasConverted: wasConverted(
+          one,
+          convert,
+          [label, former],
+          [after.columns[later]!.label, changed],
+        ),
       },
     });
     const pending = convert(column.pending ?? `t.${column.name}`, changed, former);

@@ -22,7 +22,7 @@ import {
   block,
   changesOf,
   identityColumns,
-  refuseLossy,
+  refuseRecast,
   unmetQuery,
 } from './changes.ts';
 import {
@@ -301,7 +301,7 @@ export class Merger {
     const described = await this.#describe(defined);
     for (const table of redefined)
       for (const { statement, recast } of table.definitions) {
-        const guard = recast ? [block(`${refuseLossy(recast)};`)] : [];
+        const guard = recast ? [block(refuseRecast(recast))] : [];
         for (const sql of guard) await runAsOwner(primary, defined, { table, sql });
         // The stand-in owns no table, and grantRights() has found that no other role's code runs here.
         await (table.isSuperusers

@@ -34,8 +34,11 @@ export interface Definition {
   statement: string;
   /** The OID of the type that it names. */
   type: number;
-  /** For a type: FROM and WHERE for the values that others have written, and whether it changes one. */
-  recast?: { column: string; rows: string; isLossy: string };
+  /**
+   * For a type: FROM and WHERE for the values that others have written, whether it changes one, and
+   * whether the mistake has done more than cast the former values.
+   */
+  recast?: { column: string; rows: string; isLossy: string; wasConverted: string };
 }
 
 export interface Target extends Table {

@@ -664,10 +664,36 @@ function surroundings(scenes: Scenes): void {
       /table public.wide: .* that its former type would change/,
     );
     await altered.run('update wide set n = 7 where n = 1.5');
-    expect((await altered.merge(mistake)).changes).toMatchObject([
+    expect((await altered.merge(mistake, 'count')).changes).toMatchObject([
       { recast: [{ column: 'public.wide.n', rows: 1 }] },
     ]);
   });
+
+  test.each([
+    ['cents', 'int', '125', 'numeric(9, 2) using v / 100.0', '3', '300'],
+    ['words', 'text', 'one', 'int using length(v)', '2', 'xx'],
+  ])(
+    'a newer value is not cast back if USING has done more than cast: %s',
+    async (name, type, value, change, newer, meant) => {
+      const scene = await asApp(
+        name,
+        `create table t (id int primary key, v ${type}); insert into t values (1, '${value}')`,
+      );
+      const mistake = await scene.err(`alter table t alter v type ${change}`, [
+        'alter-type',
+        't',
+        'v',
+      ]);
+      await scene.run(`insert into t values (2, ${newer})`);
+      await scene.undo(mistake);
+      await expect(scene.merge(mistake)).rejects.toThrow('has done more than cast public.t.v');
+      await scene.run(
+        `alter table t alter v type ${type}; update t set v = '${meant}' where id = 2`,
+      );
+      expect(await scene.merge(mistake)).toMatchObject({ merged: true });
+      expect(await scene.rows('t')).toEqual([`(1,${value})`, `(2,${meant})`]);
+    },
+  );
 
   test('large objects return with their owners and privileges', async () => {
     const files = await asApp(
