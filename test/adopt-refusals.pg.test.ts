@@ -20,7 +20,7 @@ describe.skipIf(skip)(`${name}`, { timeout: 600_000 }, () => {
 
   beforeAll(async () => {
     cluster = await TestCluster.open();
-    old = await DebianServer.create(cluster, ['max_prepared_transactions=2']);
+    old = await DebianServer.create(cluster, ['max_prepared_transactions=2', 'wal_level=logical']);
     await old.query('create table t (n int)');
     const { volume, firstPort } = cluster;
     const text = sharedManifest({ version: 15, volume, firstPort, replicas: 1, hosts: 1 });
@@ -117,11 +117,22 @@ describe.skipIf(skip)(`${name}`, { timeout: 600_000 }, () => {
     expect(await old.slots()).toEqual([SLOT]);
   });
 
-  test('prepared transactions and unlogged rows are refused before the stop', async () => {
+  test('prepared transactions, logical slots and unlogged rows are refused before the stop', async () => {
     const stop = old.command('stop -m fast');
     await old.query("begin; insert into t values (0); prepare transaction 'half'");
     await finishRefused(/prepared transactions: "half"/, stop);
     await old.query("rollback prepared 'half'");
+    await old.query("select pg_create_logical_replication_slot('feed', 'pgoutput')");
+    await finishRefused(/would stay behind: feed\n/, stop);
+    await refused(
+      /exit status 7/,
+      'adopt',
+      '--finish',
+      '--discard-slots',
+      '--stop-command',
+      'exit 7',
+    );
+    await old.query("select pg_drop_replication_slot('feed')");
     await old.query(`create unlogged table "Cache" as select 1; create unlogged table empty (a serial, b serial);
       select nextval('empty_a_seq'); alter table "Cache" owner to pg_monitor, enable row level security, force row level security`);
     await finishRefused(

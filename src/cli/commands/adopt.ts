@@ -18,6 +18,7 @@ interface Options {
   abandon?: boolean;
   stopCommand?: string;
   discardUnlogged?: boolean;
+  discardSlots?: boolean;
   acceptChanges?: boolean;
   acceptStandbys?: boolean;
   standby?: string[];
@@ -27,6 +28,7 @@ interface Options {
 const OF_FINISH = [
   'stopCommand',
   'discardUnlogged',
+  'discardSlots',
   'acceptChanges',
   'acceptStandbys',
   'standby',
@@ -56,6 +58,7 @@ export const define: Define = (command) => {
       'with --finish: a shell command that stops the old server (default: you stop it yourself)',
     )
     .option('--discard-unlogged', 'with --finish: accept that unlogged tables lose their rows')
+    .option('--discard-slots', 'with --finish: accept that logical replication slots stay behind')
     .option(
       '--accept-changes',
       'with --finish: leave behind the settings and rules that have changed on the old server since the adoption began',
@@ -138,6 +141,7 @@ async function finish(context: Context, options: Options): Promise<void> {
     acceptChanges: options.acceptChanges === true,
     acceptStandbys: options.acceptStandbys === true,
     discardUnlogged: options.discardUnlogged === true,
+    discardSlots: options.discardSlots === true,
   });
   const { cluster } = status;
   const advice = adviceAfter(origin, notes);

@@ -23,6 +23,7 @@ export interface Allowances {
   acceptChanges: boolean;
   acceptStandbys: boolean;
   discardUnlogged: boolean;
+  discardSlots: boolean;
 }
 
 const CATCH_UP_MS = 60_000;
@@ -73,6 +74,7 @@ export async function prepareSource(
       const obstacle = allowed.acceptStandbys ? null : patroniObstacle(origin, answer);
       if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
       await refusePrepared(sql, origin.where);
+      if (!allowed.discardSlots) await refuseSlots(sql, origin.where);
       if (!allowed.acceptChanges) await refuseChanges(sql, cluster, adoption);
       return answer;
     });
@@ -134,6 +136,21 @@ async function refusePrepared(sql: SqlSession, where: string): Promise<void> {
     'unsafe',
     `${where} has prepared transactions: ${listed(rows.map(({ gid }) => JSON.stringify(gid)))}`,
     { hint: 'nothing was changed; finish them with COMMIT PREPARED or ROLLBACK PREPARED' },
+  );
+}
+
+/** A consumer that creates its slot again would miss changes without noticing. */
+async function refuseSlots(sql: SqlSession, where: string): Promise<void> {
+  const rows = await sql.query<{ name: string }>(
+    "select slot_name as name from pg_replication_slots where slot_type = 'logical' and not temporary order by 1",
+  );
+  if (rows.length === 0) return;
+  throw new PgorbitError(
+    'unsafe',
+    `the logical replication slots of ${where} would stay behind: ${listed(rows.map(({ name }) => name))}`,
+    {
+      hint: 'nothing was changed; stop the writers, let the consumers catch up, and add --discard-slots. Create the slots again before the applications write',
+    },
   );
 }
 

@@ -228,7 +228,7 @@ const WARNINGS: readonly Row[] = [
     ({ slots }) =>
       slots('logical').length > 0 && [
         `logical replication slots are not carried over: ${list(slots('logical'))}`,
-        'let their consumers catch up before the finish, and create the slots again before the applications write',
+        'let their consumers catch up, finish with --discard-slots, and create the slots again before the applications write',
       ],
   ],
   [
