@@ -291,7 +291,7 @@ step('`restore --as --db` makes a part that does nothing until `resume --workers
     ),
   ).toMatchObject({ code: 3 });
 
-  await ask(copy, "select pglogical.alter_subscription_disable('feed')");
+  expect(await ask(copy, 'select sub_enabled::text from pglogical.subscription')).toBe('false');
   await cluster.must('resume', '--workers', '--cluster', 'rescue');
   await expect.poll(() => count(copy, WORKERS), WAIT).not.toBe('0');
   expect(await ask(copy, 'show max_worker_processes')).toBe('24');

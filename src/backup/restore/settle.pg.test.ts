@@ -1,4 +1,5 @@
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { existsSync } from 'node:fs';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import { SqlSession } from '../../engine/sql.ts';
 import { TestPostgres, installedVersions } from '../../wal/testing/postgres.ts';
 import { settleCopy } from './settle.ts';
@@ -42,3 +43,26 @@ describe.each(installedVersions())('PostgreSQL %i', (version) => {
     expect(await settleCopy(connect, SECRETS)).toEqual([]);
   });
 });
+
+const hasPglogical = existsSync('/usr/share/postgresql/15/extension/pglogical.control');
+describe.skipIf(!hasPglogical)(
+  `pglogical${hasPglogical ? '' : " (skipped: needs Debian's pglogical)"}`,
+  () => {
+    it('has its subscriptions disabled, too', async () => {
+      const server = await TestPostgres.create(15, {
+        settings: { shared_preload_libraries: 'pglogical', max_worker_processes: 0 },
+      });
+      onTestFinished(() => server.destroy());
+      await server.value("create role pgorbit_agent superuser login password 'old'");
+      await server.value('create extension pglogical');
+      await server.value("select pglogical.create_node('own', 'port=1')");
+      await server.value(`insert into pglogical.subscription (sub_id, sub_name, sub_origin, sub_target, sub_origin_if, sub_target_if, sub_slot_name)
+      select 1, 'feed', if_nodeid, if_nodeid, if_id, if_id, 'pgl_postgres_own_feed' from pglogical.node_interface`);
+      await server.value("select pg_replication_origin_create('pgl_postgres_own_feed')");
+      expect(await settleCopy((database) => server.session(database), SECRETS)).toEqual([
+        'postgres.feed (pglogical)',
+      ]);
+      expect(await server.value('select sub_enabled from pglogical.subscription')).toBe('false');
+    });
+  },
+);

@@ -2,6 +2,7 @@
 import { ARCHIVE_SLOT } from '../../model/backups.ts';
 import { inSession, type Sql, type SqlSession } from '../../engine/sql.ts';
 import { setUpAccounts } from '../../engine/accounts.ts';
+import { inEachDatabase } from '../../engine/each-database.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import { dropUndoRoles } from '../../engine/undo/rights/clean-up.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
@@ -27,7 +28,29 @@ export async function settleCopy(
       `with disabled as (update pg_subscription set subenabled = false${await andEndRetention(sql)} where subenabled returning subdbid, subname)
        select datname as database, subname as name from disabled join pg_database on oid = subdbid order by 1, 2`,
     );
-    return rows.map(({ database, name }) => `${database}.${name}`);
+    const own = rows.map(({ database, name }) => `${database}.${name}`);
+    return [...own, ...(await disablePglogical(sql, connect))];
+  });
+}
+
+/** The owner of the schema could have put a view with its own code under this name. */
+const HAS_PGLOGICAL = `select from pg_depend join pg_extension e on (refclassid, refobjid) = (e.tableoid, e.oid)
+  where extname = 'pglogical' and deptype = 'e' and classid = 'pg_class'::regclass and objid = to_regclass('pglogical.subscription')`;
+
+/**
+ * A provider sends nothing from before its slot's position, so the subscription would skip changes.
+ * Each has a replication origin, which spares all other clusters a login to each database.
+ */
+async function disablePglogical(sql: Sql, connect: (database: string) => Sql): Promise<string[]> {
+  const origins = await sql.query("select from pg_replication_origin where roname ^@ 'pgl_'");
+  if (origins.length === 0) return [];
+  return inEachDatabase(connect, async (session, database) => {
+    // A database that can't be opened must not end the restore.
+    if ((await session.query(HAS_PGLOGICAL).catch(() => [])).length === 0) return [];
+    const rows = await session.query<{ name: string }>(
+      'update pglogical.subscription set sub_enabled = false where sub_enabled returning sub_name as name',
+    );
+    return rows.map(({ name }) => `${database}.${name} (pglogical)`);
   });
 }
 
