@@ -119,6 +119,20 @@ test('a repository that outlasts its slot costs the other no WAL, and its gap is
   await restorable(b);
 }, 400_000);
 
+test('`latest` does without a repository that is away only if the source vouches for the other', async () => {
+  await cluster.up(manifestOf([a, b]));
+  await ask('create table t as select 1 n');
+  await restorable(a, b);
+  await takeAway(a);
+  expect(await restored('vouched')).toEqual([b, '1']);
+  await cluster.must('down');
+  expect(await cluster.cli('restore', '--as', 'doubted')).toMatchObject({
+    code: 3,
+    stderr: expect.stringContaining(`may leave later commits behind: ${a} is left out`),
+  });
+  expect(await restored('accepted', '--accept-loss')).toEqual([b, '1']);
+}, 400_000);
+
 test('a repository that is behind is passed over, and a delta restore from it loses no commit', async () => {
   await cluster.up(manifestOf([a, b]));
   await ask('create table t (n int)');

@@ -244,8 +244,10 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await truncate(segment);
   };
   const restoreWarns = async (spare: TestCluster, repository: string) => {
-    const run = await spare.cli('restore', '--repo', repository, '--as', 'test', '--at', 'latest');
-    expect(run).toMatchObject({ code: 0, stderr: expect.stringContaining('dn1 has a gap') });
+    const args = ['restore', '--repo', repository, '--as', 'test', '--at', 'latest'];
+    const stderr = expect.stringContaining('dn1 has a gap');
+    expect(await spare.cli(...args)).toMatchObject({ code: 3, stderr });
+    expect(await spare.cli(...args, '--accept-loss')).toMatchObject({ code: 0, stderr });
   };
   const verifyWarns = async (spare: TestCluster, repository: string) => {
     const run = await spare.cli('backup', 'verify', '--repo', repository);

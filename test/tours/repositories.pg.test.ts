@@ -229,7 +229,17 @@ step(
     await loseAll(cluster);
     takeBucket();
     cluster = await newMachine();
-    const { code, json, stderr } = await cluster.cli('restore', '--manifest', file, '--json');
+    expect(await cluster.cli('restore', '--manifest', file)).toMatchObject({
+      code: 3,
+      stderr: expect.stringContaining(`may leave later commits behind: ${BUCKET} is left out`),
+    });
+    const { code, json, stderr } = await cluster.cli(
+      'restore',
+      '--manifest',
+      file,
+      '--accept-loss',
+      '--json',
+    );
     expect({ code, json, stderr }).toMatchObject({
       code: 0,
       json: { repository: folder },

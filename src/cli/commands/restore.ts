@@ -3,7 +3,12 @@ import { formatTime } from '../../common/units.ts';
 import type { BackupInfo } from '../../contract/backups.ts';
 import { beforeOption, jobsOption, storedOptions } from '../backup-options.ts';
 import { discardKept, restoreInPlace, type InPlaceOptions } from '../../control/backup/in-place.ts';
-import { chooseRestore, targetForAgent, type Wanted } from '../../jobs/restore/choose.ts';
+import {
+  chooseRestore,
+  refuseDoubts,
+  targetForAgent,
+  type Wanted,
+} from '../../jobs/restore/choose.ts';
 import { restoreAs } from '../../control/backup/restore.ts';
 import { restoreManifest } from '../../control/backup/restore-manifest.ts';
 import { awaitSource } from '../../control/backup/running-source.ts';
@@ -170,11 +175,9 @@ async function asNewCluster(
 ): Promise<void> {
   requireName(cluster, 'cluster', '--as');
   const { port = null, db: databases } = options;
-  const { parts, target, mistake } = await chooseRestore(
-    context,
-    options,
-    wantedBy(context, backup, options),
-  );
+  const chosen = await chooseRestore(context, options, wantedBy(context, backup, options));
+  if (options.acceptLoss !== true) refuseDoubts([chosen]);
+  const { parts, target, mistake } = chosen;
   const { system, info } = parts[0]!;
   const { status } = await restoreAs(context, {
     parts,

@@ -8,7 +8,12 @@ import type { Outcome } from '../change/apply.ts';
 import { type Manifest, parseManifest } from '../change/manifest.ts';
 import type { Control } from '../../common/control.ts';
 import { ownAddresses } from '../machine/machine.ts';
-import { type Chosen, chooseRestore, type Wanted } from '../../jobs/restore/choose.ts';
+import {
+  type Chosen,
+  chooseRestore,
+  refuseDoubts,
+  type Wanted,
+} from '../../jobs/restore/choose.ts';
 import { archiveAt, archivedTo } from '../../jobs/repository.ts';
 import { primaryIn, restoreInto } from './restore.ts';
 import { makeWay } from './restoring.ts';
@@ -54,15 +59,7 @@ export async function restoreManifest(
     if (one.target.kind === 'time' && to !== 'latest') to = textOf(one.asked ?? one.target);
     chosen.push(one);
   }
-  const doubts = new Set(chosen.flatMap((one) => one.doubts ?? []));
-  if (request.takeOver && !request.acceptsLoss && doubts.size > 0)
-    throw new PgorbitError(
-      'unsafe',
-      `this take-over may leave later commits behind: ${[...doubts].join('; ')}`,
-      {
-        hint: 'if a repository is away, bring it back, or name the one to use with --repo; to go on without those commits, add --accept-loss, or name a target with --at',
-      },
-    );
+  if (!request.acceptsLoss) refuseDoubts(chosen);
   const manifest = request.takeOver ? request.manifest : asRehearsal(request.manifest);
   manifest.spec.engine.version = majorFor(
     spec,

@@ -28,49 +28,49 @@ const NEXT_MARK_MS = 5_000;
 
 /**
  * Returns when the repository has all that the source has committed by now, or if the source does
- * not run. Throws like awaitArchived().
+ * not run, and says whether it is the former. Throws like awaitArchived().
  * @param parts the backup of one group, or those of a gtm and its datanodes
  */
 export async function awaitSource(
   control: Control,
   parts: readonly StoredBackup[],
   { acceptsLoss, isLost }: { acceptsLoss: boolean; isLost: boolean },
-): Promise<void> {
+): Promise<boolean> {
   const { system, info } = parts[0]!;
   const owner = await readOwner(system).catch(ifDamaged(null));
-  const ask = async (cluster: Cluster): Promise<boolean> => {
-    if (cluster.id !== owner?.clusterId) return false;
+  const ask = async (cluster: Cluster): Promise<boolean | null> => {
+    if (cluster.id !== owner?.clusterId) return null;
     const { spec } = await cluster.document();
     const { major = info.major } = groupAmong((await cluster.status()).groups, info.group);
     const archive = archiveAt(spec, system.store.where, control.cwd, info.group);
     // The backups from before a major upgrade end with it.
-    if (archive === undefined || major !== info.major) return false;
-    await awaitArchived(control, cluster, info.group, [archive], acceptsLoss, parts.length > 1);
-    return true;
+    if (archive === undefined || major !== info.major) return null;
+    return awaitArchived(control, cluster, info.group, [archive], acceptsLoss, parts.length > 1);
   };
-  const hasAsked = await withNamedCluster(control, info.cluster, ask).catch((error: unknown) => {
+  const answer = await withNamedCluster(control, info.cluster, ask).catch((error: unknown) => {
     if (hasCode(error, 'unsafe') || control.signal.aborted) throw error;
     // The source may be on other machines, or too damaged to answer.
-    return false;
+    return null;
   });
-  if (!hasAsked && !isLost) await awaitArchivers(control, parts);
+  return answer ?? (!isLost && (await awaitArchivers(control, parts)));
 }
 
 /** Of a source that can't be asked, only the repository tells. Its silence is taken for its loss. */
 async function awaitArchivers(
   { progress, signal }: Control,
   parts: readonly StoredBackup[],
-): Promise<void> {
-  if (!(await hasArchiver(parts[0]!.system))) return;
+): Promise<boolean> {
+  if (!(await hasArchiver(parts[0]!.system))) return false;
   const time = Date.now() + (parts.length > 1 ? NEXT_MARK_MS : 0);
   progress.step(STEP);
-  await Promise.all(
+  const answers = await Promise.all(
     // The file only tells how long to wait. A restore must work without it.
     parts.map(({ system }) =>
       awaitComplete(system, time, signal).catch(() => signal.throwIfAborted()),
     ),
   );
   progress.done();
+  return answers.every((one) => one === true);
 }
 
 /** It does not try the lock, because a restore must not write to the repository. */
@@ -82,8 +82,8 @@ async function hasArchiver(system: SystemFolder): Promise<boolean> {
 }
 
 /**
- * Waits until one of these archives has all that the group's primary has flushed by now. Returns at
- * once without a primary. Throws `unsafe` if that takes too long, or only warns with `acceptsLoss`.
+ * Waits until one of these archives has all that the group's primary has flushed by now. Returns false
+ * at once without a primary. Throws `unsafe` if that takes too long, or only warns with `acceptsLoss`.
  * @param needsMark whether the group is a gtm that is restored with its datanodes
  */
 export async function awaitArchived(
@@ -93,13 +93,13 @@ export async function awaitArchived(
   archives: readonly ArchiveSettings[],
   acceptsLoss: boolean,
   needsMark = false,
-): Promise<void> {
+): Promise<boolean> {
   const { progress, signal } = control;
   let group = groupAmong((await cluster.status()).groups, name);
   const repositories = (): RepositoryStatus[] =>
     archives.flatMap(({ to }) => repositoryAt(group, to) ?? []);
   const present = repositories().length > 0 ? await presentOf(control, cluster, group) : null;
-  if (present === null) return;
+  if (present === null) return false;
   const isArchived = (): boolean => repositories().some((one) => has(one, present, needsMark));
   const unmarked = (): string | null =>
     (needsMark && repositories()[0]?.backups?.marks?.problem) || null;
@@ -112,13 +112,15 @@ export async function awaitArchived(
   await until(isSettled, flushMs + (needsMark ? MARKED_MS : ARCHIVED_MS), POLL_MS, signal);
   if (signal.aborted) throw new Interrupted();
   progress.done();
-  if (isArchived()) return;
+  if (isArchived()) return true;
   const cause = repositories()[0]?.archive.error?.message ?? unmarked();
   const message = `group ${name} of cluster ${cluster.name} runs, and may have commits that can't be restored from ${archives.map(({ to }) => to).join(' or ')} yet${cause === null ? '' : `: ${cause}`}`;
-  if (acceptsLoss) return progress.warn(message);
-  throw new PgorbitError('unsafe', message, {
-    hint: 'try again when `pgorbit status` shows that the archive has caught up; to go on without those commits, add --accept-loss, or name a target with --at',
-  });
+  if (!acceptsLoss)
+    throw new PgorbitError('unsafe', message, {
+      hint: 'try again when `pgorbit status` shows that the archive has caught up; to go on without those commits, add --accept-loss, or name a target with --at',
+    });
+  progress.warn(message);
+  return false;
 }
 
 function has(

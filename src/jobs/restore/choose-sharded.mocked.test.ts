@@ -53,7 +53,7 @@ test('`--at latest` does not warn of WAL that is still on its way', async () => 
   expect((await choose('latest', before(9), before(4))).warnings).toEqual([]);
 });
 
-test('`latest` has doubts, which refuse a take-over, if archived commits are left out', async () => {
+test('`latest` has doubts, which refuse the restore, if archived commits are left out', async () => {
   expect((await choose('latest', before(9), before(4))).doubts).toEqual([]);
   expect((await choose('latest', before(60), before(4))).doubts).toEqual([
     expect.stringContaining('dn1 is behind'),

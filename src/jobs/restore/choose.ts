@@ -39,8 +39,11 @@ export interface Wanted {
   timeline?: number | undefined;
   /** In place of the last two: the ID of a mistake. */
   before?: string | undefined;
-  /** For the target `latest`: waits for a source that still runs, or refuses this repository. */
-  awaitSource?: ((parts: readonly StoredBackup[]) => Promise<void>) | undefined;
+  /**
+   * For the target `latest`: waits for a source that still runs, or refuses this repository. Returns
+   * whether the repository is known to have all commits.
+   */
+  awaitSource?: ((parts: readonly StoredBackup[]) => Promise<boolean>) | undefined;
 }
 
 export interface Chosen {
@@ -54,6 +57,21 @@ export interface Chosen {
   mistake?: Mistake;
   /** Why the target `latest` may lack commits that were archived. */
   doubts?: string[];
+  /** Whether a running source has confirmed that no other repository has later commits. */
+  isConfirmed?: boolean;
+}
+
+/** Throws `unsafe` if one of them may lack commits that were archived. */
+export function refuseDoubts(chosen: readonly Chosen[]): void {
+  const doubts = new Set(chosen.flatMap((one) => one.doubts ?? []));
+  if (doubts.size > 0)
+    throw new PgorbitError(
+      'unsafe',
+      `this restore may leave later commits behind: ${[...doubts].join('; ')}`,
+      {
+        hint: 'if a repository is away, bring it back, or name the one to use with --repo; to go on without those commits, add --accept-loss, or name a target with --at',
+      },
+    );
 }
 
 /**
@@ -102,7 +120,10 @@ export async function chooseRestore(
       await refuseReplaced(control, [...(among ?? [selected.store]), ...read], part, meant);
       for (const one of among === null ? [] : chosen.parts)
         await requireReach(control, one, one.target ?? chosen.target);
-      return { ...chosen, doubts: [...doubts, ...(chosen.doubts ?? [])] };
+      return {
+        ...chosen,
+        doubts: [...(chosen.isConfirmed ? [] : doubts), ...(chosen.doubts ?? [])],
+      };
     },
   );
 }
@@ -140,16 +161,16 @@ async function chooseThere(
   }
   const awaitSource = to === 'latest' && timeline === undefined ? wanted.awaitSource : undefined;
   if (parts !== null) {
-    await awaitSource?.(parts);
-    return chooseSharded(control, parts, wanted, plain);
+    const isConfirmed = (await awaitSource?.(parts)) === true;
+    return { ...(await chooseSharded(control, parts, wanted, plain)), isConfirmed };
   }
   const target =
     plain ??
     (await understand(await chooseInSuccession(store, whose, backup), to, timeline, control));
   const system = await chooseInSuccession(store, whose, backup, target);
   const { info, ...found } = await chooseIn(control, system, backup, target);
-  await awaitSource?.([{ system, info }]);
-  return { parts: [{ system, info }], ...found };
+  const isConfirmed = (await awaitSource?.([{ system, info }])) === true;
+  return { parts: [{ system, info }], ...found, isConfirmed };
 }
 
 /**

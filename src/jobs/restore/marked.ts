@@ -154,6 +154,8 @@ export async function withLaterCommits(
   const hasLater = async ({ system, info }: StoredBackup): Promise<boolean> => {
     const chain = await chainOf(system, info);
     if (chain.missing.length > 0) return true;
+    // The backup's own last segment can go on beyond its restore point.
+    if (!chain.runs.some(({ archived }) => archived)) return false;
     return time === null
       ? (await endOfLastTransaction(system, info, chain, chain.end)) > parseLsn(info.stopLsn)
       : ((await lastTransactionTime(system, info, chain, new Map())) ?? 0) > time;
