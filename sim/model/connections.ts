@@ -13,6 +13,7 @@ type Effects =
   | 'makeLoggerSlot'
   | 'askLineage'
   | 'isolateKept'
+  | 'findResorted'
   | 'searchLosses'
   | 'leftInFiles'
   | 'ping'
@@ -25,7 +26,8 @@ export function connectionsOf(agent: ModelAgent): Pick<Machine, Effects> {
     connect: (target) => new ModelSql(agent, target),
     connectLogger: (control) => connectLogger(agent, control),
     isolateKept: async () => null,
-    // The simulated servers have no unlogged tables.
+    // The simulated servers have no indexes, and no unlogged tables.
+    findResorted: async () => ({ found: [], isComplete: true }),
     searchLosses: async () => ({ found: [], files: {}, slots: [] }),
     leftInFiles: async () => ({ unlogged: [], slots: [] }),
     async makeLoggerSlot(logger, name) {

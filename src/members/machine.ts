@@ -93,6 +93,7 @@ import { makeLoggerSlot } from './postgres/slots.ts';
 import { UPGRADES } from './postgres/upgrade-process.ts';
 import type { Marker, PromiseFile, Runtime, LockOwner } from '../contract/member-files.ts';
 import { engineOfCluster, type Chooser } from '../engine/builds/chosen.ts';
+import { findResorted } from '../engine/builds/needs.ts';
 import type { Engine } from '../engine/find.ts';
 import { laterWritesTask, type LaterWrites } from '../engine/later-writes.ts';
 import { reachesServerSockets } from '../engine/lost-clients.ts';
@@ -311,6 +312,7 @@ export const MACHINE = {
     new LoggerClient(control, timeoutMs),
   makeLoggerSlot,
   askLineage,
+  findResorted,
   isolateKept: async (account: Account, dataDir: string): Promise<null> =>
     account.run(isolateKept, { dataDir: await reach(dataDir, account.user) }),
   searchLosses,

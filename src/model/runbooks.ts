@@ -34,6 +34,7 @@ export const RUNBOOKS = {
     'wal-folder-lost',
     'wal-not-moved',
     'composite-values-stale',
+    'sort-order-changed',
   ],
   'a-consumer-is-stuck': ['slot-at-risk', 'slot-lost', 'slot-left-over'],
   'archiving-fails': [],

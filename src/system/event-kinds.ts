@@ -13,7 +13,7 @@ export const PROBLEM_CODES = [
   'commits-weakened', 'former-settings', 'settings-unreadable', 'setting-harmful',
   'setting-overridden', 'access-rule-invalid', 'password-unknown', 'slot-at-risk', 'slot-lost',
   'slot-incomplete', 'slot-left-over', 'composite-values-stale', 'storage-slow', 'storage-full',
-  'tablespace-outside',
+  'tablespace-outside', 'sort-order-changed',
 ] as const;
 export type ProblemCode = (typeof PROBLEM_CODES)[number];
 

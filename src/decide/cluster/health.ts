@@ -10,7 +10,13 @@ import { clusterReasons, groupReasons } from '../health/compat.ts';
 import { memberLeaving, memberProblems } from '../health/reasons.ts';
 import { archivesOf, hasSeveral, repositoriesOf } from '../../contract/repositories.ts';
 
-const TOLERATED: ProblemCode[] = ['page-damaged', 'slot-lost', 'wraparound', 'wal-lost'];
+const TOLERATED: ProblemCode[] = [
+  'page-damaged',
+  'slot-lost',
+  'wraparound',
+  'wal-lost',
+  'sort-order-changed',
+];
 
 /** These stay until a person acts, and clients are served meanwhile. */
 const AWAITS_PERSON = new Set<ReasonCode>([
@@ -25,7 +31,7 @@ const AWAITS_PERSON = new Set<ReasonCode>([
 /**
  * What must not hold up a change: it may be what mends the backups, the repair of a damaged page
  * may need a new replica, a lost slot concerns only its consumer, and freezing may take days, as may
- * the recovery of lost commits.
+ * the recovery of lost commits and the rebuilding of indexes.
  */
 const isTolerated = ({ code, severity, parameters }: Reason, despiteProblems: boolean): boolean =>
   code === 'member-problem' || code === 'primary-stalled' || code === 'writes-refused'

@@ -1,4 +1,5 @@
 /** The input of a decision about a group, and the queries on it that several rules share. */
+import { isResorted } from '../../model/sort-order.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { ProblemCode } from '../../system/event-kinds.ts';
 import type { Running } from '../operation/running.ts';
@@ -356,6 +357,10 @@ export const byRoom = (a: MemberReport | null, b: MemberReport | null): number =
 export const byReplay = (a: MemberReport | null, b: MemberReport | null): number =>
   lsnNumber(b?.lsn ?? null) - lsnNumber(a?.lsn ?? null);
 
+/** Sorts the members last that would write their indexes in another order. */
+export const bySortOrder = (context: Context, a: string, b: string): number =>
+  Number(isResorted(context.report(a))) - Number(isResorted(context.report(b)));
+
 /** A member that has replayed this much less than another one is not preferred for its slots. */
 const SLOTS_WORTH_BYTES = 64 * 2 ** 20;
 
@@ -374,7 +379,7 @@ export function bySlots(context: Context, a: MemberReport | null, b: MemberRepor
 
 /**
  * The members that can be promoted, the quickest first. Members that somebody has promoted by hand
- * come last, and before them those with a full disk.
+ * come last, and before them those with another sort order, and those with a full disk.
  * @param by `received` puts those with the most WAL first, for callers that can't fetch the rest
  */
 export function candidates(context: Context, by: 'replayed' | 'received' = 'replayed'): string[] {
@@ -393,7 +398,9 @@ export function candidates(context: Context, by: 'replayed' | 'received' = 'repl
   return running.sort(
     (a, b) =>
       onUnknownTimeline(a) - onUnknownTimeline(b) ||
-      (by === 'replayed' ? bySpeed(context.report(a), context.report(b)) : 0) ||
+      (by === 'replayed'
+        ? bySortOrder(context, a, b) || bySpeed(context.report(a), context.report(b))
+        : 0) ||
       comparePositions(positionOf(context.report(b)), positionOf(context.report(a))) ||
       a.localeCompare(b),
   );

@@ -9,6 +9,7 @@ import {
   byReplay,
   byRoom,
   bySlots,
+  bySortOrder,
   comparePositions,
   covers,
   isStopped,
@@ -204,6 +205,7 @@ function bySpeed(
   if (promotion.restart === true && promotion.attempts === 0) return 0;
   const [one, other] = [context.report(a.member.name), context.report(b.member.name)];
   return (
+    bySortOrder(context, a.member.name, b.member.name) ||
     byRoom(one, other) ||
     b.has.timeline - a.has.timeline ||
     bySlots(context, one, other) ||
@@ -537,8 +539,8 @@ function isCandidate(context: Context, member: MemberRecord): boolean {
 
 /**
  * Chooses the candidate: the one that a user has requested, else the one that has replayed furthest,
- * then by WAL and by name. Candidates that failed before come last, the latest failure at the very
- * end.
+ * then by WAL and by name. Those with another sort order come later, and candidates that failed before
+ * come last, the latest failure at the very end.
  *
  * A member with WAL from beyond a fork can't stream the rest from the most advanced member. If that
  * is true of every regular candidate, or if they have failed, the replica with the most WAL becomes

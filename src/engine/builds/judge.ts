@@ -171,7 +171,7 @@ function judgeCollations(needs: Needs, build: Build, it: string, options: JudgeO
   const same = grouped(needs.collations, ({ provider, locale }) => `${provider} ${locale}`);
   return same.flatMap((users): Judged[] => {
     const { provider, locale } = users[0];
-    const what = `the ${provider === 'icu' ? 'ICU' : 'libc'} locale ${JSON.stringify(locale)}`;
+    const what = localeName(provider, locale);
     const offered = build.locales.find((one) => one.provider === provider && one.locale === locale);
     if (offered?.available !== true)
       return [
@@ -242,6 +242,18 @@ function otherOrder(what: string, users: readonly CollationNeed[], options: Judg
   const only = indexed.length === 0 && reindexOption === undefined;
   return { refuses: true, code, message, hint: only ? alike : `${alike}; or ${through}` };
 }
+
+/** @param found not empty */
+export function describeResorted(found: readonly CollationNeed[]): Omit<BuildFinding, 'code'> {
+  const { provider, locale, recorded, actual } = found[0]!;
+  return {
+    message: `it sorts ${localeName(provider, locale)} by version ${actual} instead of ${recorded}, so ${dependentsOf(found)} can miss rows and accept duplicates`,
+    hint: `give its host the former version of ${provider === 'icu' ? 'ICU' : 'the C library'}, and restart it; or give all hosts the new one, and on the primary ${repairOf(found)}`,
+  };
+}
+
+const localeName = (provider: CollationNeed['provider'], locale: string): string =>
+  `the ${provider === 'icu' ? 'ICU' : 'libc'} locale ${JSON.stringify(locale)}`;
 
 function dependentsOf(users: readonly CollationNeed[]): string {
   const count = users.reduce((sum, { dependents }) => sum + dependents, 0);

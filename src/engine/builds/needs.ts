@@ -129,7 +129,7 @@ export async function readNeeds(
   );
   for (const database of databases) {
     const { name } = database;
-    let collations: Collation[] | null = null;
+    let collations: Collation[] = [];
     try {
       if (database.open)
         collations = await inSession(open(name), (sql) => readDatabase(sql, name, needs));
@@ -140,11 +140,45 @@ export async function readNeeds(
       if (errnoOf(error) !== INSUFFICIENT_PRIVILEGE && errnoOf(error) !== NO_RULE) throw error;
       needs.unread.push(`database ${name}, to which the account may not connect`);
     }
-    const [{ dependents, examples } = { dependents: 0, examples: [] }, ...named] = collations ?? [];
-    for (const one of [{ ...database, name: null, dependents, examples }, ...named])
-      needs.collations.push(...localesOf(name, one));
+    needs.collations.push(...collationsOf(database, collations));
   }
   return needs;
+}
+
+/**
+ * The collations on which an index depends, and of which this server has another version than the
+ * recorded one. It does not fail, but leaves out the databases that can't be read.
+ */
+export async function findResorted(
+  open: (database: string) => Sql,
+): Promise<{ found: CollationNeed[]; isComplete: boolean }> {
+  let isComplete = true;
+  const ask = async <T extends object>(database: string, text: string): Promise<T[]> => {
+    try {
+      return await inSession(open(database), (sql) => sql.query<T>(text, [], LIMIT));
+    } catch (error) {
+      if (errnoOf(error) !== NO_SUCH_DATABASE) isComplete = false;
+      return [];
+    }
+  };
+  const found: CollationNeed[] = [];
+  for (const database of await ask<Database>('postgres', DATABASES))
+    if (database.open)
+      found.push(
+        ...collationsOf(database, await ask<Collation>(database.name, COLLATIONS)).filter(
+          ({ recorded, actual, dependents }) =>
+            dependents > 0 && recorded !== null && actual !== null && recorded !== actual,
+        ),
+      );
+  return { found, isComplete };
+}
+
+/** @param collations the default one first; none if the database was not read */
+function collationsOf(database: Database, collations: readonly Collation[]): CollationNeed[] {
+  const [{ dependents, examples } = { dependents: 0, examples: [] }, ...named] = collations;
+  return [{ ...database, name: null, dependents, examples }, ...named].flatMap((one) =>
+    localesOf(database.name, one),
+  );
 }
 
 async function readServer(sql: Sql): Promise<Needs> {

@@ -28,6 +28,7 @@ import { processKey } from './runtime.ts';
 import { promise } from './steps/promise.ts';
 import { stopServer } from './steps/stop.ts';
 import { Ports } from '../ports.ts';
+import { SortOrder } from './sort-order.ts';
 import { StallWatch } from './stall-watch.ts';
 import { UpstreamWatch } from './upstream-watch.ts';
 
@@ -51,6 +52,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
   readonly #finisher: Finisher;
   readonly #firstQuorum: FirstQuorum;
   readonly #staleValues: StaleValues;
+  readonly #sortOrder: SortOrder;
 
   constructor(
     place: Place,
@@ -74,6 +76,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     this.#finisher = new Finisher(this.member);
     this.#firstQuorum = new FirstQuorum(this.member);
     this.#staleValues = new StaleValues(this.member);
+    this.#sortOrder = new SortOrder(this.member);
   }
 
   override obey(orders: Orders): void {
@@ -154,6 +157,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
         ...this.disk.problems,
         ...this.kept,
         ...this.#staleValues.problems,
+        ...this.#sortOrder.problems,
       ],
       history: member.observer.history,
     });
@@ -206,6 +210,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     this.#finisher.look();
     this.#firstQuorum.look();
     this.#staleValues.look();
+    this.#sortOrder.look();
     const control = member.folder.lastLook?.control;
     if (control && 'walSegmentSize' in control) this.disk.segmentBytes = control.walSegmentSize;
     this.disk.walFolder = member.wal.folder?.path ?? null;
@@ -337,6 +342,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     this.#watch.stop();
     this.#finisher.stop();
     this.#staleValues.stop();
+    this.#sortOrder.stop();
     if (this.member.orders.record.hasPrepared) await this.#preparation.stop();
     return this.member.release();
   }

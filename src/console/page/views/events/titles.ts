@@ -133,6 +133,7 @@ export const TITLES: Readonly<Record<string, Titles>> = {
   'wal-folder-lost': ['WAL 目录丢失'],
   'wal-limit-too-high': ['WAL 上限对其磁盘而言过高'],
   'wal-not-moved': ['WAL 未能迁移'],
+  'sort-order-changed': ['排序规则已改变'],
   compacted: ['已整理部分数据文件'],
   'workers-held': ['扩展的后台进程已暂停'],
   'cron-jobs-failing': ['pg_cron 任务无法登录'],
