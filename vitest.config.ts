@@ -1,6 +1,7 @@
 import { relative } from 'node:path';
 import { defineConfig } from 'vitest/config';
 import { BaseSequencer, type Reporter, type TestSpecification } from 'vitest/node';
+import { FAILURES_AT_ONCE } from './test/runs/failures.ts';
 import { ALONE, QUICK, serverFiles, TOURS, WITH_SERVERS } from './test/runs/files.ts';
 import { recording, resultsFile } from './test/runs/results.ts';
 import { chooseSeed } from './test/runs/seed.ts';
@@ -48,7 +49,13 @@ const second = { ...WITH_SERVERS, sequence: { groupOrder: 1 } };
  */
 export default defineConfig({
   test: {
-    reporters: ['default', SKIPPED, recording(resultsFile('quick'), () => true), LONGER_COMMANDS],
+    reporters: [
+      'default',
+      FAILURES_AT_ONCE,
+      SKIPPED,
+      recording(resultsFile('quick'), () => true),
+      LONGER_COMMANDS,
+    ],
     globalSetup: 'test/support/global-setup.ts',
     sequence: { sequencer: SlowFirst },
     coverage: {

@@ -2,10 +2,11 @@
 import { join, relative } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
 import { defineConfig } from 'vitest/config';
-import { BaseSequencer, startVitest, type Reporter, type TestSpecification } from 'vitest/node';
+import { BaseSequencer, startVitest, type TestSpecification } from 'vitest/node';
 import { ROOT } from '../support/built.ts';
 import { readChange } from './change.ts';
 import { readDurations, recordDurations, shardsOf, slowestFirst } from './durations.ts';
+import { FAILURES_AT_ONCE, firstFailures } from './failures.ts';
 import { ALONE, longFiles, longFilesNamed, WITH_SERVERS } from './files.ts';
 import { inOrder, stagesOf, type Stages } from './order.ts';
 import { forgetVerdicts, readResults, recording, resultsFile } from './results.ts';
@@ -23,25 +24,6 @@ interface Options {
 }
 
 const RESULTS = resultsFile('long');
-
-/** They are repeated last, where a log that is cut short still has them. */
-const firstFailures: string[] = [];
-
-/** Vitest prints errors only at the end, which may be an hour away. */
-const FAILURES_AT_ONCE: Reporter = {
-  onTestModuleEnd(module) {
-    const errors = [
-      ...[module, ...module.children.allSuites()].flatMap((suite) => suite.errors()),
-      ...[...module.children.allTests('failed')].flatMap((test) => test.result().errors ?? []),
-    ];
-    // Later failures are usually consequences of the first.
-    for (const { stack, message, diff } of errors.slice(0, 1)) {
-      const text = `First failure in ${relative(ROOT, module.moduleId)}: ${stack ?? message}\n${String(diff ?? '')}`;
-      firstFailures.push(text);
-      console.log(text);
-    }
-  },
-};
 
 const atLeast =
   (least: number, pattern: RegExp, what = 'a number') =>
