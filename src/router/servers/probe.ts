@@ -30,11 +30,15 @@ const VISIT_MS = 500;
  */
 const POSITION = `select case when pg_catalog.pg_is_in_recovery() then pg_catalog.pg_last_wal_replay_lsn()
   else pg_catalog.pg_current_wal_insert_lsn() end, pg_catalog.pg_is_in_recovery()`;
+/** The timeline that the server writes or receives. Null on a replica that receives nothing now. */
+const TIMELINE = `case when pg_catalog.pg_is_in_recovery()
+  then pg_catalog.to_hex((pg_catalog.pg_stat_get_wal_receiver()).received_tli)
+  else pg_catalog.left(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_insert_lsn()), 8) end`;
 /**
  * A session adds its commits to the server's statistics only after it has read a table. Without
  * this, the probes of many hours would appear there at once, as a peak of load.
  */
-const COUNTED_POSITION = `${POSITION} from pg_catalog.pg_am limit 1`;
+const COUNTED_POSITION = `${POSITION}, ${TIMELINE} from pg_catalog.pg_am limit 1`;
 const COUNT_EVERY_MS = 400;
 /** How many more connections the server accepts from ordinary roles. */
 export const ROOM_SQL = `select current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
@@ -61,6 +65,8 @@ export class Probe {
   isLost = false;
   /** What the server said together with its last position; null before that. */
   isInRecovery: boolean | null = null;
+  /** The last timeline that the server has been seen to write or receive; null before that. */
+  timeline: number | null = null;
   /** When position() first failed after the server's last answer. */
   #silentSince: number | null = null;
   readonly #connect: Connect;
@@ -87,16 +93,17 @@ export class Probe {
    * @throws PgorbitError if the server does not answer in time
    */
   async position(): Promise<Lsn> {
-    const counts = performance.now() - this.#countedAt >= COUNT_EVERY_MS;
+    const counts = this.timeline === null || performance.now() - this.#countedAt >= COUNT_EVERY_MS;
     if (counts) this.#countedAt = performance.now();
     const sql = counts ? COUNTED_POSITION : POSITION;
-    const [[position, recovery] = []] = await within(POSITION_MS, this.#ask(sql)).catch(
+    const [[position, recovery, timeline] = []] = await within(POSITION_MS, this.#ask(sql)).catch(
       (error: unknown) => {
         this.#silentSince = isUnreachable(error) ? (this.#silentSince ?? performance.now()) : null;
         throw error;
       },
     );
     this.isInRecovery = recovery === 't';
+    if (timeline != null) this.timeline = Number.parseInt(timeline, 16);
     return withoutPageHeader(parseLsn(position ?? '0/0'));
   }
 

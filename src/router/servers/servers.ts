@@ -710,10 +710,13 @@ export class Servers {
     { after, member, home, isCommon }: AcquireOptions,
     login: Login,
   ): Promise<Server | null> {
+    // A replica on an earlier timeline may be further, with WAL that a failover has given up.
+    const timeline = after === null ? null : (this.#primary?.probe.timeline ?? null);
     // `split` tries statements that may write, and relies on the replica to refuse them.
     const near = this.#replicas.filter(
       ({ answers, lagMs, probe }) =>
         answers &&
+        (timeline === null || timeline === probe.timeline) &&
         lagMs <= this.#options.maxLagMs &&
         !(login.hidesReplicas === true && probe.isInRecovery === false),
     );
