@@ -22,6 +22,7 @@ const BENCHES: Record<string, () => Promise<{ bench: Bench }>> = {
   space: () => import('./space.ts'),
   stack: () => import('./stack.ts'),
   failover: () => import('./failover.ts'),
+  habits: () => import('./habits.ts'),
   monitoring: () => import('./monitoring.ts'),
   commit: () => import('./commit.ts'),
   quorum: () => import('./quorum.ts'),

@@ -114,7 +114,7 @@ export const bench: Bench = {
   },
 };
 
-async function server(scale: number): Promise<TestPostgres> {
+export async function server(scale: number): Promise<TestPostgres> {
   const primary = await TestPostgres.create(VERSION, {
     settings: { max_connections: 200, shared_buffers: '256MB', fsync: 'off' },
   });
@@ -124,7 +124,7 @@ async function server(scale: number): Promise<TestPostgres> {
   return primary;
 }
 
-async function replicasOf(primary: TestPostgres, count: number): Promise<TestPostgres[]> {
+export async function replicasOf(primary: TestPostgres, count: number): Promise<TestPostgres[]> {
   await primary.stop();
   const replicas: TestPostgres[] = [];
   for (let i = 0; i < count; i += 1) {

@@ -517,6 +517,45 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     await settled(reader, `select ${where}`);
   });
 
+  it('reads on no replica that has WAL which a failover has given up', async () => {
+    await primary.value('create table forked as select 0 as n');
+    await primary.value('grant select on forked to ann');
+    await primary.stop();
+    const promoted = await primary.copyAsStandby();
+    try {
+      await primary.start();
+      await primary.writeWal(1);
+      await primary.value('update forked set n = 1');
+      await replica.until("select to_regclass('forked')::text", 'forked');
+      await replica.until('select n::text from forked', '1');
+      const client = await connect();
+      const read = `select ${where} || ' ' || n from forked`;
+      await expect.poll(() => value(client, read)).toBe(`${onReplica()} 1`);
+      await promoted.value('select pg_promote()');
+      const address = { member: 'n3', host: '127.0.0.1', port: promoted.port };
+      routers[0]!.servers.use({ ...topology, primary: address });
+      await client.query('select 1');
+      await promoted.value('update forked set n = 2');
+      for (let i = 0; i < 5; i += 1) expect(await value(client, read)).toBe(`${promoted.port} 2`);
+    } finally {
+      await promoted.destroy();
+    }
+  });
+
+  it('takes the latest settings to the replica for each read', async () => {
+    const client = await connect();
+    const read = `select ${where} || current_setting('app.tenant', true)`;
+    await client.query("set app.tenant = ''");
+    await settled(client, read);
+    for (const tenant of ['a', 'b', 'c']) {
+      await client.query(`set app.tenant = ${tenant}`);
+      await expect.poll(() => value(client, read)).toMatch(onReplica());
+      expect(await value(client, read)).toMatch(new RegExp(`^\\d+${tenant}$`));
+      await client.query('reset app.tenant');
+      expect(await value(client, read)).toMatch(/^\d+$/);
+    }
+  });
+
   it('falls back to the primary if no replica is left, and still refuses writes', async () => {
     const reader = await connect({ endpoint: 'read' });
     expect(await value(reader, `select ${where}`)).toBe(onReplica());

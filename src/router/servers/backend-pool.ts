@@ -9,7 +9,7 @@ import type { RouterLimit } from '../../model/spec.ts';
 import type { Counted } from '../limits.ts';
 import { isFull, Refusals, RETRY_FULL_MS, type Refusal } from './refusals.ts';
 import type { Backend } from './backend.ts';
-import { checkSpent, NO_STATE, type SessionState } from '../session/session-state.ts';
+import { checkSpent, NO_STATE, removeTraces, type SessionState } from '../session/session-state.ts';
 
 /** A class of interchangeable connections. Sessions share only connections of the same kind. */
 export interface Kind extends Counted {
@@ -356,11 +356,11 @@ export class BackendPool {
     const { state, traces, needsNewProcess } = left;
     if (this.#free.length === 0 || needsNewProcess) return false;
     let found: Free | undefined;
+    const isOwn = (backend: Backend): boolean => traces != null && backend.traces === traces;
     const rankOf = ({ backend }: Free): number =>
-      2 *
-        (backend.state === state
-          ? 2 + Number(backend.traces === traces)
-          : Number(backend.state === NO_STATE)) +
+      8 * Number(backend.state === state) +
+      4 * Number(isOwn(backend)) +
+      2 * Number(backend.state === NO_STATE) +
       Number((backend.borrowedName ?? backend.initialName) === kind.applicationName);
     for (const free of this.#free)
       if (free.key === kind.key && (found === undefined || rankOf(free) >= rankOf(found)))
@@ -368,6 +368,11 @@ export class BackendPool {
     if (found === undefined) return false;
     this.#free.splice(this.#free.indexOf(found), 1);
     const { backend } = found;
+    // On `split`, the session has changed a setting on the primary since its last read.
+    if (backend.state !== state && backend.state !== NO_STATE && isOwn(backend)) {
+      for (const statement of backend.prepared.values()) statement.isShareable = false;
+      removeTraces(backend);
+    }
     if (backend.state === state || backend.state === NO_STATE) resolve(backend);
     else
       reset(backend).then(

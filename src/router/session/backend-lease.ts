@@ -57,6 +57,7 @@ export class BackendLease {
     this.#holder = holder;
     this.#backends = backends;
     this.cancels = new CanceledCommits(holder.conversation, backends);
+    holder.conversation.onOutcome = (outcome) => this.tracker.followed.ended(outcome);
     this.#reported = backend.reported;
     this.hasNonstandardBackslash = backend.hasNonstandardBackslash;
     if (backend.closed) return;
@@ -81,11 +82,14 @@ export class BackendLease {
   answered(backend: Backend): void {
     // Even a Parse message can run stored code.
     this.tracker.uses(backend);
+    const { followed } = this.tracker;
+    const isExplained = followed.explainsReports;
+    followed.explainsReports = false;
     if (this.#reported === backend.reported) return;
-    this.tracker.doubt();
+    if (!isExplained) this.tracker.doubt();
     // Stored code has run RESET.
     const name = backend.borrowedName === null ? null : backend.parameters.get('application_name');
-    if (name === backend.initialName) this.tracker.assigned([]);
+    if (name === backend.initialName && !followed.hasResetName) this.tracker.assigned([]);
     this.#reported = backend.reported;
     this.hasNonstandardBackslash = backend.hasNonstandardBackslash;
   }
@@ -95,8 +99,9 @@ export class BackendLease {
     const { tracker } = this;
     tracker.transactionEnded();
     if (tracker.reading !== null || this.cancels.sending > 0) return;
-    if (tracker.stale === 'yes') void tracker.read(backend).then(() => this.#holder.answered());
-    else this.#backends.rests(backend);
+    const work = tracker.stale === 'yes' ? tracker.read(backend) : tracker.restoreName(backend);
+    if (work === null) this.#backends.rests(backend);
+    else void work.then(() => this.#holder.answered());
   }
 
   /** Uses a pause of the client to read what a crash would lose. */
@@ -134,7 +139,7 @@ export class BackendLease {
     const { backend, tracker } = this;
     if (backend === null) return false;
     const isFree = (): boolean => this.#isFree(backend) && (isMove || this.rests);
-    if (isFree() && tracker.state.tie === null) tracker.recheck(backend, isMove);
+    if (isFree()) tracker.recheck(backend, isMove);
     while (!tracker.isCurrent && isFree()) await tracker.update(backend, isFree);
     if (!isFree() || tracker.state.tie !== null || this.cancels.sending > 0) return false;
     this.backend = backend.user = null;
@@ -156,7 +161,7 @@ export class BackendLease {
     this.backend = null;
     if (backend !== null) this.#backends.release(backend, false);
     this.#wasTerminated ||= isTermination(cause);
-    tracker.lost();
+    tracker.lost(this.#holder.conversation.mayHaveCommitted());
     return tracker.unrestorable;
   }
 

@@ -48,6 +48,9 @@ export type Kind =
  */
 export type Watch = (type: string, bytes: Buffer, from: number, end: number) => boolean | void;
 
+/** What has become of the changes that a transaction has made so far. */
+export type Outcome = 'committed' | 'rolled-back' | 'unknown';
+
 interface Sent {
   kind: Kind;
   /** The steps of the statements that the message runs or refers to. */
@@ -98,11 +101,20 @@ const endsRequest = ({ kind }: Sent): boolean => kind === 'query' || kind === 's
 const isIgnoredInCopy = (kind: Kind): boolean => kind === 'sync' || kind === 'bad-flush';
 const runs = ({ kind }: Sent): boolean => kind === 'query' || kind === 'execute';
 
+function outcomeOf(phase: Phase, step: Step): Outcome | null {
+  if (step === 'work' || step === 'begin') return null;
+  if (step === 'other') return isBlock(phase) ? null : 'unknown';
+  if (step === 'rollback-to') return 'unknown';
+  return phase !== 'failed' && step.startsWith('commit') ? 'committed' : 'rolled-back';
+}
+
 export class Conversation {
   /** If set, requests are not forwarded until answerAlone() has reported this error. */
   refusal: ServerError | null = null;
   /** The SQLSTATE of the last error that the client has got. Its reader resets it. */
   errorCode: string | null = null;
+  /** Is told when the server ends a transaction, or may have undone a part of it. */
+  onOutcome: (outcome: Outcome) => void = () => undefined;
   /** The unanswered messages, as a linked list: pipelines can be very long. */
   #first: Sent | null = null;
   #last: Sent | null = null;
@@ -257,6 +269,7 @@ export class Conversation {
       if (endsRequest(sent)) {
         this.#removeFirst();
         const status = String.fromCharCode(bytes[from]!);
+        if (status === 'I') this.onOutcome('committed');
         this.#ready(sent, status === 'I' ? 'idle' : status === 'T' ? 'block' : 'failed');
       }
       return true;
@@ -268,6 +281,8 @@ export class Conversation {
       const step = sent.steps[sent.done] ?? 'work';
       sent.done += 1;
       this.#committed ||= mayCommit(this.#phase, step);
+      const outcome = outcomeOf(this.#phase, step);
+      if (outcome !== null) this.onOutcome(outcome);
       this.#phase = NEXT[this.#phase][step];
       // In a failed transaction, only a statement that ends it can succeed.
       this.#copiesIn = this.#standsIn = false;
@@ -279,6 +294,7 @@ export class Conversation {
   #hearError(sent: Sent, payload: Buffer): true | Buffer {
     this.#copiesIn = false;
     this.#phase = phaseAfterError(this.#phase, runs(sent) ? sent.steps[sent.done] : undefined);
+    if (this.#phase === 'idle') this.onOutcome('unknown');
     this.#isStuck = true;
     this.#failure = endsRequest(sent) ? 'query' : sent.hidden ? 'hidden' : 'message';
     if (this.#awaitsSync)
@@ -321,7 +337,7 @@ export class Conversation {
    */
   lose(cause: ServerError | null, report?: ServerError): Buffer {
     this.#rewoundAt = 0;
-    const isUnknown = this.#mayHaveCommitted();
+    const isUnknown = this.mayHaveCommitted();
     const error = report ?? lossError(isUnknown, cause);
     const answers = this.#answerAll(error, isUnknown);
     this.#copiesIn = false;
@@ -368,7 +384,8 @@ export class Conversation {
     return Buffer.concat(answers);
   }
 
-  #mayHaveCommitted(): boolean {
+  /** Whether the unanswered messages may have committed something. */
+  mayHaveCommitted(): boolean {
     let phase = this.#phase;
     for (let sent = this.#first; sent !== null; sent = sent.next) {
       const hasFailed = sent === this.#first && this.#failure !== null;

@@ -20,8 +20,11 @@ const FAILING_QUERY = query('refused by the router');
 const FAILING_DESCRIBE = message('D', cstring('Prefused by the router'));
 
 export interface Observer {
-  /** A statement is about to run. Returns what has to be called if it succeeds, if anything. */
-  note(traits: Traits, backend: Backend): (() => void) | null;
+  /**
+   * A statement is about to run. Returns what has to see its answers, if anything.
+   * @param text is empty unless the statement has Traits.changes
+   */
+  note(traits: Traits, backend: Backend, text: string): Watch | null;
   /** Whether the server may read a backslash otherwise than the router's parser. */
   readonly hasNonstandardBackslash: boolean;
 }
@@ -116,7 +119,8 @@ export class Dispatch {
     if (type === 'Q' || type === 'F') {
       const traits = this.traitsAt(type, bytes, at, end) ?? FUNCTION_CALL;
       if (!prepared.showToSql(traits, backend)) return 'restore';
-      const noted = this.#note(traits, backend, signal);
+      const text = traits.changes === null ? '' : bytes.toString('utf8', body, end - 1);
+      const noted = this.#note(traits, backend, signal, text);
       conversation.add(
         'query',
         traits.steps,
@@ -131,12 +135,13 @@ export class Dispatch {
         this.#observer.hasNonstandardBackslash,
       );
       // A statement that is not kept can't be prepared again, which ties the session.
-      if (end > bytes.length && verdict !== 'queue') this.#note(ANYTHING, backend, null);
+      if (end > bytes.length && verdict !== 'queue') this.#note(ANYTHING, backend, null, '');
       return verdict;
     } else if (type === 'B') {
       const statement = prepared.use(boundAt(bytes, at, end), backend);
       if (statement === 'queue') return statement;
-      const watch = statement && this.#note(statement.traits, backend, signal);
+      const text = statement?.traits.changes == null ? '' : statement.text;
+      const watch = statement && this.#note(statement.traits, backend, signal, text);
       this.#bound = watch == null ? null : { statement: statement!, watch };
       if (bytes[body] === 0) this.#portal = statement;
       else this.#portals.set(nameAt(bytes, body, end), statement);
@@ -172,16 +177,20 @@ export class Dispatch {
     return bytes[from] === 0 ? this.#portal : this.#portals.get(nameAt(bytes, from, end));
   }
 
-  #note(traits: Traits, backend: Backend | null, signal: (() => void) | null): Watch | null {
+  #note(
+    traits: Traits,
+    backend: Backend | null,
+    signal: (() => void) | null,
+    text: string,
+  ): Watch | null {
     if (backend === null) return null;
-    const onSuccess = this.#observer.note(traits, backend);
+    const watch = this.#observer.note(traits, backend, text);
     backend.showsRows ||= signal !== null;
-    if (signal !== null) return signaling(signal);
-    return onSuccess && ((type) => (type === 'C' ? onSuccess() : undefined));
+    return signal === null ? watch : signaling(signal);
   }
 }
 
-function both(first: Watch | null, second: Watch | null): Watch | null {
+export function both(first: Watch | null, second: Watch | null): Watch | null {
   if (first === null || second === null) return first ?? second;
   return (...answer) => {
     first(...answer);

@@ -40,6 +40,10 @@ export class Prepared {
     return this.parse.subarray(HEAD, this.parse.indexOf(0, HEAD) + 1);
   }
 
+  get text(): string {
+    return this.parse.toString('utf8', this.parse.indexOf(0, HEAD) + 1, typesAt(this.parse, 0) - 1);
+  }
+
   /** Whether parseAgain() is possible. */
   get isRestorable(): boolean {
     return this.parse.length === 1 + this.parse.readInt32BE(1);

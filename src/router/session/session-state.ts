@@ -5,11 +5,14 @@
 import { quoteLiteral } from '../../engine/quote.ts';
 import { query } from '../../wire/frontend.ts';
 import type { Backend } from '../servers/backend.ts';
+import { ADVISORY_LOCKS, PRIVILEGED, TEMPORARY } from '../sql/changes.ts';
 import type { Run } from '../sql/stored-code.ts';
 
 export interface SessionState {
   /** Settings that differ from those that the session began with, by name. */
   settings: Record<string, string>;
+  /** Further custom settings that it has named, and that therefore exist. */
+  defined?: readonly string[];
   /** What ties the session to its server process, worded for an error message; null if nothing. */
   tie: string | null;
 }
@@ -43,17 +46,29 @@ export const withSettings = (names: Iterable<string>, also = 'false'): string =>
 /** The column that settingsIn() reads. */
 export const SETTINGS = `(select pg_catalog.encode(pg_catalog.convert_to(
   pg_catalog.json_build_array(pg_catalog.json_object_agg(name, setting),
-    pg_catalog.json_agg(name) filter (where is_privileged is not null))::pg_catalog.text, 'UTF8'), 'hex') from changed where setting is not null)`;
+    pg_catalog.json_agg(name) filter (where is_privileged is not null),
+    pg_catalog.json_agg(name) filter (where is_privileged))::pg_catalog.text, 'UTF8'), 'hex') from changed where setting is not null)`;
 
 /** The settings that a library has been seen to define. */
 const ofLibraries = new Set<string>();
 
+/** The settings, in lower case, that a session has been seen to have, and that need no privilege. */
+const ordinary = new Set<string>();
+const MOST_ORDINARY = 10_000;
+
+/** Whether any login can restore the setting, and reading it would tell nothing new. */
+export const isOrdinary = (name: string): boolean => ordinary.has(name);
+
 /** @param names gets those of extensions, which the next server process may not list */
 export function settingsIn(column: string, names: Set<string>): Record<string, string> {
-  const [settings, listed] = JSON.parse(Buffer.from(column, 'hex').toString()) as [
+  const [settings, listed, privileged] = JSON.parse(Buffer.from(column, 'hex').toString()) as [
     Record<string, string>,
     string[] | null,
+    string[] | null,
   ];
+  if (ordinary.size > MOST_ORDINARY) ordinary.clear();
+  for (const name of Object.keys(settings)) ordinary.add(name.toLowerCase());
+  for (const name of privileged ?? []) ordinary.delete(name.toLowerCase());
   for (const name of listed?.filter((one) => one.includes('.')) ?? []) {
     names.add(name);
     ofLibraries.add(name);
@@ -96,15 +111,15 @@ export async function readState(
     `${withSettings(customSettings)} select ${SETTINGS},
       case when exists (select from pg_catalog.pg_depend
           where refclassid operator(pg_catalog.=) 'pg_catalog.pg_namespace'::pg_catalog.regclass
-            and refobjid operator(pg_catalog.=) pg_catalog.pg_my_temp_schema()) then 'temporary objects'
+            and refobjid operator(pg_catalog.=) pg_catalog.pg_my_temp_schema()) then '${TEMPORARY}'
         when exists (select from pg_catalog.pg_locks where locktype operator(pg_catalog.=) 'advisory'
-          and pid operator(pg_catalog.=) pg_catalog.pg_backend_pid()) then 'advisory locks'
+          and pid operator(pg_catalog.=) pg_catalog.pg_backend_pid()) then '${ADVISORY_LOCKS}'
         when exists (select from pg_catalog.pg_listening_channels()) then 'LISTEN'
         when exists (select from pg_catalog.pg_cursors) then 'cursors WITH HOLD'
         when exists (select from pg_catalog.pg_prepared_statements where from_sql) then 'PREPARE'
         when session_user operator(pg_catalog.<>) ${textOf(backend.login)} then 'SET SESSION AUTHORIZATION'
         when exists (select from changed where is_privileged
-          and not pg_catalog.has_parameter_privilege(session_user, name, 'set')) then 'a setting that it may not change itself'
+          and not pg_catalog.has_parameter_privilege(session_user, name, 'set')) then '${PRIVILEGED}'
       end,
       (select pg_catalog.json_agg(pg_catalog.encode(pg_catalog.convert_to(name, pg_catalog.pg_client_encoding()), 'hex'))
         from pg_catalog.pg_prepared_statements where not from_sql)`,
@@ -132,7 +147,18 @@ function undoReset(backend: Backend, name: string): void {
   const sql = `set transaction isolation level read committed;
     ${assigning([['application_name', name]], false)} from pg_catalog.pg_settings
     where name operator(pg_catalog.=) 'application_name' and source operator(pg_catalog.<>) 'session'`;
-  backend
+  void runReporting(backend, sql);
+}
+
+/** Like undoReset(), if the name is known to have been reset. */
+export const restoreName = (backend: Backend): Promise<void> =>
+  runReporting(backend, setting(backend.borrowedName!));
+
+/** Tells the client of the parameters that the statement changes. It never fails. */
+function runReporting(backend: Backend, sql: string): Promise<void> {
+  // A simple query destroys the unnamed prepared statement.
+  backend.prepared.delete('');
+  return backend
     .exchange(query(sql), (type, message) => type === 'S' && backend.user?.reply(message))
     .catch(() => undefined);
 }
@@ -163,7 +189,7 @@ export function removeTraces(backend: Backend): void {
   // One write, and one wakeup of the server, for this and that request.
   backend.cork();
   backend
-    .run(borrowedName === null ? RESET : `${RESET}; ${setting(borrowedName)}`)
+    .runPlainly(borrowedName === null ? RESET : `${RESET}; ${setting(borrowedName)}`)
     .catch(() => backend.cut());
   backend.hasRequests = false;
 }
@@ -190,8 +216,14 @@ function valueOf(name: string, value: string | null): string {
 }
 
 /** Applies a session's settings to the server process to which the session moves. */
-export async function restoreState(backend: Backend, { settings }: SessionState): Promise<void> {
-  const changed = Object.entries(settings);
+export async function restoreState(
+  backend: Backend,
+  { settings, defined = [] }: SessionState,
+): Promise<void> {
+  const changed = [
+    ...defined.map((name): [string, null] => [name, null]),
+    ...Object.entries(settings),
+  ];
   if (changed.length === 0) return;
   // Under these settings, the text of a statement that is already there may mean something else.
   for (const statement of backend.prepared.values()) statement.isShareable = false;

@@ -22,8 +22,8 @@ import {
   type FatalError,
 } from '../client-errors.ts';
 import { ClusterStatements } from './cluster-statement.ts';
-import { Conversation, NO_STEPS } from './conversation.ts';
-import { Dispatch, type Observer } from './dispatch.ts';
+import { Conversation, NO_STEPS, type Watch } from './conversation.ts';
+import { both, Dispatch, type Observer } from './dispatch.ts';
 import { awaitsAnswers, nextGate, type Gate, type GateEvent } from './gate.ts';
 import { Intake, INVALID, type Decision, type Reader } from './intake.ts';
 import type { ClientSession } from '../listener.ts';
@@ -492,9 +492,8 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     const { status } = this.conversation;
     if (this.#backends.endpoint === 'write')
       return backend !== null && (status !== 'I' || !backend.retired);
-    const { stale, state } = this.#lease.tracker;
-    const isFree = stale !== 'yes' && state.tie === null;
-    return this.#route.choose(status, backend, isFree, () => this.#dispatch.requestAt(bytes, at));
+    const { mayMove } = this.#lease.tracker;
+    return this.#route.choose(status, backend, mayMove, () => this.#dispatch.requestAt(bytes, at));
   }
 
   /**
@@ -568,11 +567,14 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     return 'drop';
   }
 
-  note(traits: Traits, backend: Backend): (() => void) | null {
+  note(traits: Traits, backend: Backend, text: string): Watch | null {
     const { tracker } = this.#lease;
-    tracker.note(traits, backend, this.#backends);
+    const watch = traits.changes && tracker.followed.watch(traits.changes, text, backend);
+    tracker.note(traits, backend, this.#backends, watch !== null);
     this.#route.note(traits, backend);
-    return traits.discards ? tracker.discarding() : null;
+    if (!traits.discards) return watch;
+    const discarded = tracker.discarding();
+    return both(watch, (type) => (type === 'C' ? discarded() : undefined));
   }
 
   get hasNonstandardBackslash(): boolean {

@@ -1,11 +1,19 @@
 /**
  * Tracks a session's state, such as its settings and temporary tables. Reading the state from the
- * server takes a millisecond or more, so it is read only after statements that may have changed it.
+ * server takes a millisecond or more, so it is read only after a change that can't be followed.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Backend } from '../servers/backend.ts';
+import { ADVISORY_LOCKS } from '../sql/changes.ts';
 import { COMPUTED, IN_PROCESS, LOADED, SEEDED, type Findings } from '../sql/code-words.ts';
-import { NO_STATE, readState, removeTraces, type SessionState } from './session-state.ts';
+import { FollowedChanges } from './followed-changes.ts';
+import {
+  NO_STATE,
+  readState,
+  removeTraces,
+  restoreName,
+  type SessionState,
+} from './session-state.ts';
 import { forgetReadOnly } from '../sql/read-only.ts';
 import { forgetStoredCode, StoredCode, type Run, type Effects } from '../sql/stored-code.ts';
 import { ANYTHING, namesAnything, type Traits } from '../sql/traits.ts';
@@ -56,7 +64,17 @@ const lookUp = (
   });
 
 export class StateTracker {
-  state: SessionState = NO_STATE;
+  readonly followed = new FollowedChanges({
+    onUnknown: () => (this.stale = 'yes'),
+    onRelease: (reason) => {
+      const { tie } = this.#state;
+      if (this.reading !== null || (tie !== null && tie === (reason ?? tie))) this.stale = 'yes';
+    },
+    onChange: (isDiscard) => {
+      // The two changes may concern the same setting.
+      if (this.stale === 'likely') this.stale = isDiscard ? 'perhaps' : 'yes';
+    },
+  });
   /**
    * Whether `state` is outdated. `perhaps`: code has run of which nothing is known. `likely`: stored
    * code has run that spells a change out. `yes`: a statement has changed it.
@@ -76,6 +94,8 @@ export class StateTracker {
    */
   senderPid = 0;
   readonly #id = Symbol();
+  /** The state without `followed`. */
+  #state: SessionState = NO_STATE;
   /** Whether the session itself may have loaded a library. */
   #hasCalled = false;
   /** Whether `stale` was `likely` or `yes` when `reading` began. */
@@ -109,11 +129,32 @@ export class StateTracker {
     this.#trusted = hearsOfAllDdl ? null : new Map();
   }
 
+  get state(): SessionState {
+    try {
+      // The answer to a read is going to replace #state.
+      if (this.reading === null) this.#state = this.followed.applyTo(this.#state);
+    } catch {
+      this.#tieBy(UNREAD);
+    }
+    const tie = this.#anyTie;
+    return tie === this.#state.tie ? this.#state : { ...this.#state, tie };
+  }
+
+  /** The `tie` of `state`, which costs less. */
+  get #anyTie(): string | null {
+    return this.#state.tie ?? (this.followed.locks > 0 ? ADVISORY_LOCKS : null);
+  }
+
+  /** Whether nothing is known that would keep the session from moving to another server. */
+  get mayMove(): boolean {
+    return this.stale !== 'yes' && this.#anyTie === null && this.followed.isSettled;
+  }
+
   /** Whether there is nothing left for update() to do. */
   get isCurrent(): boolean {
-    return (
-      (this.reading ?? this.#checking) === null && this.stale === 'no' && this.#unchecked.size === 0
-    );
+    const isAsking = (this.reading ?? this.#checking) !== null;
+    const isKnown = this.stale === 'no' && this.#unchecked.size === 0;
+    return !isAsking && isKnown && !this.followed.hasResetName;
   }
 
   /** Why the session has to end if its server stops now; null if it can continue. */
@@ -137,7 +178,7 @@ export class StateTracker {
 
   /** Whether the session may have another role than that of its login. */
   get mayHaveRole(): boolean {
-    const { settings, tie } = this.state;
+    const { settings, tie } = this.#state;
     const hasRole = this.#customSettings.has('role') || 'role' in settings;
     return hasRole || this.#hasChanged || tie === 'SET SESSION AUTHORIZATION';
   }
@@ -146,7 +187,10 @@ export class StateTracker {
     return this.#traces;
   }
 
-  lost(): void {
+  /** @param mayHaveCommitted whether the unanswered requests may have */
+  lost(mayHaveCommitted = true): void {
+    this.followed.settle(mayHaveCommitted ? 'unknown' : 'rolled-back');
+    this.followed.hasResetName = false;
     this.#distrust(this.#restsSince());
     this.hasLostUnchecked ||= this.#unchecked.size > 0;
   }
@@ -161,14 +205,18 @@ export class StateTracker {
     return backend.closed ? null : this.unrestorable;
   }
 
-  /** Remembers what a statement that is about to run can change. */
+  /**
+   * Remembers what a statement that is about to run can change.
+   * @param isFollowed whether `followed` watches it
+   */
   note(
     traits: Traits,
     backend: Backend,
     functions: { isUserDefined(name: string): boolean },
+    isFollowed = false,
   ): void {
     this.#noteFindings(traits);
-    if (traits.leavesState) this.stale = 'yes';
+    if (traits.leavesState && !isFollowed) this.stale = 'yes';
     this.#hasCalled ||= traits.words.length > 0;
     if (traits.defines) this.#noteDefinition(traits);
     // The shared cache does not know what the transaction has defined.
@@ -228,6 +276,8 @@ export class StateTracker {
    * @param isMove whether the session leaves by itself, as it does for each read through `split`
    */
   recheck({ code }: Backend, isMove = false): void {
+    this.followed.settle('unknown');
+    if (this.#anyTie !== null) return;
     const asOf = this.#restsSince();
     const matters = !isMove || this.#trustsCode || this.#unchecked.size > 0;
     this.#distrust(code.checkedAt > asOf || (matters && code.mayRecheck) ? asOf : null);
@@ -280,7 +330,7 @@ export class StateTracker {
    * reserves its prefix, and checks the values and privileges of its own settings.
    */
   blamesOthers({ served }: Backend, errorCode: string | null): boolean {
-    if (served !== 'several' || this.state.tie !== null) return false;
+    if (served !== 'several' || this.#anyTie !== null) return false;
     return errorCode === '42602' || (!this.#hasCalled && /^(?:22023|42501)$/.test(errorCode ?? ''));
   }
 
@@ -291,7 +341,7 @@ export class StateTracker {
   #tieBy(reason: string): void {
     this.#ties += 1;
     if (!LASTING.has(this.#tie)) this.#tie = reason;
-    this.state = { ...this.state, tie: this.#tie };
+    this.#state = { ...this.#state, tie: this.#tie };
   }
 
   /** For DISCARD ALL. Returns what has to be called if it succeeds. */
@@ -303,6 +353,7 @@ export class StateTracker {
   }
 
   transactionEnded(): void {
+    this.followed.settle('unknown');
     if (this.#defines) forgetStoredCode();
     if (this.#redefines) forgetReadOnly();
     this.#defines = this.#redefines = false;
@@ -338,8 +389,22 @@ export class StateTracker {
   update(backend: Backend, rests: () => boolean): Promise<void> {
     if (this.reading !== null) return this.reading;
     if (this.#checking !== null) return this.#checking;
-    if (this.#unchecked.size === 0) return this.read(backend);
-    return (this.#checking = this.#checkCode(backend, rests));
+    if (this.#unchecked.size > 0) return (this.#checking = this.#checkCode(backend, rests));
+    return this.stale === 'no'
+      ? (this.restoreName(backend) ?? Promise.resolve())
+      : this.read(backend);
+  }
+
+  /** Undoes what RESET has done to Backend.borrowedName. Returns null if there is nothing to do. */
+  restoreName(backend: Backend): Promise<void> | null {
+    const { followed } = this;
+    if (!followed.hasResetName) return null;
+    followed.hasResetName = false;
+    const isReset = backend.parameters.get('application_name') === backend.initialName;
+    if (!isReset || followed.hasSet('application_name', this.#state)) return null;
+    followed.explainsReports = true;
+    this.#wasStale = false;
+    return (this.reading = restoreName(backend).then(() => void (this.reading = null)));
   }
 
   /**
@@ -348,16 +413,19 @@ export class StateTracker {
    */
   read(backend: Backend): Promise<void> {
     this.#wasStale = this.#hasChanged;
+    this.#state = this.state;
+    this.followed.locks = 0;
+    this.followed.hasResetName = false;
     this.stale = 'no';
     backend.resume();
     this.reading = readState(backend, this.#customSettings).then(
       (state) => {
         this.reading = null;
-        this.state = this.#tie === null ? state : { ...state, tie: this.#tie };
+        this.#state = this.#tie === null ? state : { ...state, tie: this.#tie };
       },
       () => {
         this.reading = null;
-        if (!backend.closed || this.#wasStale) this.state = { ...this.state, tie: UNREAD };
+        if (!backend.closed || this.#wasStale) this.#state = { ...this.#state, tie: UNREAD };
       },
     );
     return this.reading;

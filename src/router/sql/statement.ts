@@ -39,7 +39,11 @@ export function traitsAt(
 /** @param text the text of a Query or Parse message, or null if it is not to be read */
 export function traitsOf(text: string | null): Traits {
   if (text === null) return ANYTHING;
-  const shape = shapeOf(text);
+  const [assignment, head] = PLAIN_SET.exec(text) ?? [];
+  const shape =
+    assignment === undefined
+      ? shapeOf(text, ALSO_OF_SET_CONFIG)
+      : `${head}''${shapeOf(text.slice(assignment.length), ALSO_OF_SET_CONFIG)}`;
   let traits = known.get(shape);
   if (traits === undefined) {
     traits = parse(shape);
@@ -61,21 +65,33 @@ export function traitsOf(text: string | null): Traits {
 const LITERALS =
   /'(?:[^'\\]|'')*'|("(?!set_config")(?:[^"]|"")*"|\bcurrent_setting\('[\w.]+'(?=[,):]))|(?<![$\u0080-\uffff])\b\d+(?:\.\d+)?\b|(--|\/\*|\$[\w\u0080-\uffff]*\$|\\|\b(?:e|x|b|u&)'|set_config|\bdo\s*(?:'|language\b))/gi;
 
+/** Like LITERALS, but of a call of set_config(), only the name of the setting has to stay. */
+const ALSO_OF_SET_CONFIG = new RegExp(
+  LITERALS.source.replace('current_setting', '(?:current_setting|set_config)'),
+  LITERALS.flags,
+);
+const VALUE = String.raw`(?:(?!default\b)[a-z_]\w*|"[^"]+"|'[^'\\]*'|\d+)`;
+/** The values of SET may be names, such as that of each tenant's schema. Group 1 precedes them. */
+const PLAIN_SET = new RegExp(
+  String.raw`^(set (?:session |local )?[\w.]+(?: ?= ?| to ))${VALUE}(?:, ?${VALUE})*(?=;|$)`,
+  'i',
+);
+
 /**
  * Returns the statement's shape: its text with each string replaced by '' and each number by 0.
  * Statements with the same shape are parsed only once.
  */
-export function shapeOf(text: string): string {
+export function shapeOf(text: string, literals = LITERALS): string {
   let shape = '';
   let from = 0;
-  for (let match = LITERALS.exec(text); match !== null; match = LITERALS.exec(text)) {
+  for (let match = literals.exec(text); match !== null; match = literals.exec(text)) {
     if (match[2] !== undefined) {
-      LITERALS.lastIndex = 0;
+      literals.lastIndex = 0;
       return text;
     }
     if (match[1] !== undefined) continue;
     shape += text.slice(from, match.index) + (text[match.index] === "'" ? "''" : '0');
-    from = LITERALS.lastIndex;
+    from = literals.lastIndex;
   }
   return shape + text.slice(from);
 }

@@ -2,6 +2,7 @@
  * Derives a statement's traits from PostgreSQL's own parse tree. Traits are the properties that the
  * router must know before it forwards the statement. Pure.
  */
+import { changeBy, NO_CHANGE, type Change } from './changes.ts';
 import {
   callsIn,
   COMPUTED,
@@ -44,6 +45,8 @@ export interface Traits extends Findings {
   discards: boolean;
   /** It leaves something in the session, such as a setting or a temporary table. */
   leavesState: boolean;
+  /** If it does so only in ways that the router can follow: the change by each of its statements. */
+  changes: readonly Change[] | null;
   /** It may create or change code, or run code that stored-code.ts does not find. */
   defines: boolean;
   /** It may change which code an existing statement runs. */
@@ -87,6 +90,7 @@ export const ANYTHING: Traits = {
   setsProcessDependent: false,
   discards: false,
   leavesState: true,
+  changes: null,
   defines: true,
   redefines: false,
   replaces: [],
@@ -158,6 +162,19 @@ export const namesAnything = (traits: Traits): boolean =>
 export type Node = Record<string, unknown>;
 
 export function traitsIn(statements: [string, Node][]): Traits {
+  const traits = describe(statements);
+  if (!traits.leavesState) return traits;
+  const leavesState = (expressions: unknown[]): boolean =>
+    describe([['', { expressions }]]).leavesState;
+  const changes = statements.map((one) =>
+    statements.length === 1 || describe([one]).leavesState
+      ? changeBy(...one, leavesState)
+      : NO_CHANGE,
+  );
+  return changes.every((one) => one !== null) ? { ...traits, changes } : traits;
+}
+
+function describe(statements: [string, Node][]): Traits {
   const functions = new Set<string>();
   const relations = new Set<string>();
   const operators = new Set<string>();
@@ -259,6 +276,7 @@ export function traitsIn(statements: [string, Node][]): Traits {
       [...names, ...selected].every((name) => name === 'set_config' || name === 'text'),
     discards: firstKind === 'DiscardStmt' && first['target'] === 'DISCARD_ALL',
     leavesState: leavesState || [...functions].some((name) => LEAVE_STATE.test(name)),
+    changes: null,
     defines: statements.some(([kind, node]) =>
       kind === 'DoStmt' ? DEFINES.test(optionOf(node, 'as')) : !ORDINARY.test(kind),
     ),
