@@ -4,8 +4,9 @@
  */
 import { uriAt } from '../src/members/router/testing/router-process.ts';
 import { PgorbitError } from '../src/system/errors.ts';
-import { chosen, roundsOf, type Bench, type BenchResult } from './lib/bench.ts';
+import { chosen, roundsOf, type Bench, type BenchResult, type Row } from './lib/bench.ts';
 import { loggedRun } from './lib/pgbench-log.ts';
+import { cpuSeconds, familyOf } from './lib/proc.ts';
 import { pgbouncer, router, type Contender } from './lib/proxies.ts';
 import { median, ratio, significant } from './lib/stats.ts';
 import { replicasOf, server } from './router.ts';
@@ -40,14 +41,14 @@ export const bench: Bench = {
       const servers = name === 'replica' ? [primary, ...replicas] : [primary];
       const endpoint = name === 'rw' ? 'write' : 'split';
       contenders.push(await router(name, servers, { isSplitGlobal: true }, endpoint));
-      await rateOf(contenders.at(-1)!, 'tenant', WARM_S);
+      await turn(contenders.at(-1)!, [...loads], WARM_S);
     }
     const { rows, ratios }: BenchResult = { rows: [], ratios: {} };
     for (const round of roundsOf(context, 3))
       for (const load of loads) {
         context.say(`round ${round}: ${load}`);
         for (const one of round % 2 === 1 ? contenders : contenders.toReversed())
-          rows.push({ round, load, server: one.name, tps: await rateOf(one, load, 1) });
+          rows.push({ round, load, server: one.name, ...(await turn(one, [load], 1)) });
       }
     const tpsOf = (load: string, name: string): number | null =>
       median(
@@ -65,12 +66,22 @@ export const bench: Bench = {
   },
 };
 
-async function rateOf({ name, port }: Contender, load: string, seconds: number): Promise<number> {
-  const { stdout, stderr } = await loggedRun(
+async function turn(
+  { name, port, pid }: Contender,
+  loads: string[],
+  seconds: number,
+): Promise<Row> {
+  const cpu = (): number => familyOf(pid!).reduce((sum, one) => sum + cpuSeconds(one), 0);
+  const before = cpu();
+  const { transactions, stdout, stderr } = await loggedRun(
     [`--time=${seconds}`, '--client=4', '--file=-', uriAt(port)],
-    `\\set k random(1, 10000)\n${LOADS[load]!.join(';\n')};\n`,
+    `\\set k random(1, 10000)\n${loads.flatMap((load) => LOADS[load]!).join(';\n')};\n`,
   );
   const tps = Number(/^tps = ([\d.]+)/m.exec(stdout)?.[1]);
-  if (tps > 0 && !stderr.includes('error')) return significant(tps, 4);
+  if (tps > 0 && !stderr.includes('error'))
+    return {
+      tps: significant(tps, 4),
+      cpuUs: Math.round(((cpu() - before) / transactions.length) * 1e6),
+    };
   throw new PgorbitError('operation-failed', `pgbench failed through ${name}: ${stderr || stdout}`);
 }

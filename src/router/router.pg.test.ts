@@ -8,6 +8,7 @@ import { PgorbitError } from '../system/errors.ts';
 import { ClientConnection } from '../wire/client.ts';
 import { query } from '../wire/frontend.ts';
 import { command, suiteVersions, type TestPostgres, VERSIONS } from '../wal/testing/postgres.ts';
+import { bind, execute, parse, RawSession, SYNC } from './testing/raw-session.ts';
 import { traitsOf } from './sql/statement.ts';
 import { StoredCode, type Run } from './sql/stored-code.ts';
 import {
@@ -269,6 +270,56 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     const [, two] = await afterDdlElsewhere(use, ddl(left.map(([body]) => body).join('; ')));
     for (const [, has] of left) expect(await value(two, has!), has).toBe(false);
   });
+
+  it('gives nobody the process in which a function has used the variables of its language', async () => {
+    const [one, two] = await twoSessions(1);
+    await one.query(`create language other handler plpgsql_call_handler;
+      create function f() returns int language other as 'declare GD int = 1; begin return GD; end'`);
+    const pid = await value(one, 'select pg_backend_pid(), f()');
+    await one.end();
+    expect(await value(two, 'select pg_backend_pid()')).not.toBe(pid);
+    await two.query('drop language other cascade');
+  });
+
+  it('keeps a setting made by a type that only a Parse message names', async () => {
+    await restart({ connections: 1 });
+    const other = await connect();
+    await other.query(`create domain setting as text check (${SETS} = 'x')`);
+    const oid = Number(await value(other, "select 'setting'::regtype::oid"));
+    const session = await RawSession.open(router.port);
+    await session.ask(parse('', 'select $1 is null', [oid]), bind('', ['a']), execute(), SYNC);
+    expect(await value(other, SHOWN)).toBeFalsy();
+    expect(await session.ask(query(SHOWN))).toContain('(x)');
+    session.end();
+  });
+
+  it.skipIf(version < 17)(
+    'runs a login trigger for each client, and keeps what it sets (needs PostgreSQL 17)',
+    async () => {
+      await restart({ connections: 1 });
+      await server.value('create database greeting');
+      const login = { user: 'root', password: 'root', database: 'greeting' };
+      const admin = await connect(login);
+      await admin.query(`create sequence logins;
+        create function greet() returns event_trigger language plpgsql
+          as $$ begin perform set_config('app.d', nextval('logins')::text, false); end $$;
+        create event trigger greet on login execute function greet()`);
+      await admin.end();
+      const clients = [await connect(login), await connect(login), await connect(login)];
+      const shown = async (): Promise<unknown[]> => {
+        const values: unknown[] = [];
+        for (const client of clients) values.push(await value(client, SHOWN));
+        return values;
+      };
+      const first = await shown();
+      expect(new Set(first.filter(Boolean)).size).toBe(3);
+      router.servers.use({
+        primary: { member: 'n2', host: '127.0.0.1', port: server.port },
+        replicas: [],
+      });
+      expect(await shown()).toEqual(first);
+    },
+  );
 
   it('finds a setting while the table of its trigger is locked', async () => {
     const [one, two] = await twoSessions(1);

@@ -26,6 +26,8 @@ export interface LoginFacts {
   defaults: ReadonlyMap<string, string>;
   /** Whether some of them are left out, because they are too large. */
   isOversized: boolean;
+  /** Whether the database may have an event trigger for logins, as it can from PostgreSQL 17 on. */
+  hasLoginTrigger: boolean;
   /** Equal if the two logins get equal server processes. The password is no part of it. */
   print: string;
 }
@@ -34,6 +36,7 @@ export interface LoginFacts {
 export const FACTS_SQL = `select pgorbit.password_verifier(r.rolname), concat(r.oid, '/', d.oid),
   r.rolcanlogin, r.rolsuper, pg_has_role(r.oid, 'pg_monitor', 'usage'),
   pg_has_role(r.oid, 'pg_signal_backend', 'usage'), 0 in (r.rolconnlimit, d.datconnlimit), s.defaults, s.oversized,
+  to_jsonb(d) -> 'dathasloginevt' = 'true',
   row(r.rolinherit, r.rolcreaterole, r.rolcreatedb, r.rolreplication, r.rolbypassrls, r.rolconnlimit,
     d.datallowconn, d.datconnlimit, has_database_privilege(r.oid, d.oid, 'connect'),
     array(select (parname, grantee, privilege_type)::text from pg_parameter_acl, aclexplode(paracl)
@@ -52,7 +55,17 @@ export const FACTS_SQL = `select pgorbit.password_verifier(r.rolname), concat(r.
 
 /** @param row empty if there is no such role */
 export function factsOf([verifier = null, ...row]: (string | null)[]): LoginFacts {
-  const [identity, canLogIn, isSuperuser, monitors, signals, isBarred, defaults, isOversized] = row;
+  const [
+    identity,
+    canLogIn,
+    isSuperuser,
+    monitors,
+    signals,
+    isBarred,
+    defaults,
+    isOversized,
+    hasLoginTrigger,
+  ] = row;
   const settings = (JSON.parse(defaults ?? '[]') as string[]).map((text) => {
     const equals = text.indexOf('=');
     return [text.slice(0, equals).toLowerCase(), text.slice(equals + 1)] as const;
@@ -68,6 +81,7 @@ export function factsOf([verifier = null, ...row]: (string | null)[]): LoginFact
     isBarred: isBarred === 't',
     defaults: new Map(settings),
     isOversized: isOversized === 't',
+    hasLoginTrigger: hasLoginTrigger === 't',
     print: JSON.stringify(row),
   };
 }

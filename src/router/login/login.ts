@@ -83,6 +83,7 @@ export class ClientLogin implements Login {
   readonly startup: Readonly<Record<string, string>>;
   readonly keys: ScramKeys;
   hidesReplicas = false;
+  hasLoginTrigger = false;
   isCheck = false;
   /** Whether a server has accepted the session. Until then, only its own keys are used. */
   hasBegun = false;

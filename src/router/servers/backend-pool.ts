@@ -9,7 +9,13 @@ import type { RouterLimit } from '../../model/spec.ts';
 import type { Counted } from '../limits.ts';
 import { isFull, Refusals, RETRY_FULL_MS, type Refusal } from './refusals.ts';
 import type { Backend } from './backend.ts';
-import { checkSpent, NO_STATE, removeTraces, type SessionState } from '../session/session-state.ts';
+import {
+  checkSpent,
+  NO_STATE,
+  removeTraces,
+  replaces,
+  type SessionState,
+} from '../session/session-state.ts';
 
 /** A class of interchangeable connections. Sessions share only connections of the same kind. */
 export interface Kind extends Counted {
@@ -152,7 +158,8 @@ export class BackendPool {
   }
 
   /**
-   * Returns a connection that no session uses. It has the given state, or none.
+   * Returns a connection that no session uses. It has the given state, none, or an earlier one of the
+   * same session, which restoreState() replaces.
    * @param until performance.now() after which sweep() ends the wait
    * @throws the errors of `open`, TIMED_OUT, and `host-unreachable` after vacate()
    */
@@ -369,11 +376,11 @@ export class BackendPool {
     this.#free.splice(this.#free.indexOf(found), 1);
     const { backend } = found;
     // On `split`, the session has changed a setting on the primary since its last read.
-    if (backend.state !== state && backend.state !== NO_STATE && isOwn(backend)) {
+    if (backend.state !== state && isOwn(backend) && !replaces(state, backend.state!)) {
       for (const statement of backend.prepared.values()) statement.isShareable = false;
       removeTraces(backend);
     }
-    if (backend.state === state || backend.state === NO_STATE) resolve(backend);
+    if (backend.state === state || backend.state === NO_STATE || isOwn(backend)) resolve(backend);
     else
       reset(backend).then(
         () => resolve(backend),

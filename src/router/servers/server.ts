@@ -106,6 +106,23 @@ export function disconnect(server: Server): void {
   server.durability.disconnect();
 }
 
+/** `split` tries statements that may write, and relies on the replica to refuse them. */
+export const serves = (
+  { answers, lagMs, probe }: Server,
+  login: Login,
+  maxLagMs: number,
+): boolean =>
+  answers && lagMs <= maxLagMs && !(login.hidesReplicas === true && probe.isInRecovery === false);
+
+/**
+ * Whether the replica's position says which of the primary's commits it has. On an earlier timeline,
+ * it may be further, with WAL that a failover has given up.
+ */
+export function isComparable({ probe }: Server, primary: Server | null): boolean {
+  const timeline = primary?.probe.timeline ?? null;
+  return timeline === null || timeline === probe.timeline;
+}
+
 /** Whether the replica has all WAL that the primary had at the poll before the last one. */
 export const keepsUp = ({ answers, lagMs }: Server): boolean => answers && lagMs === 0;
 

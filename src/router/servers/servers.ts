@@ -21,10 +21,12 @@ import {
   burdenOf,
   connectTo,
   disconnect,
+  isComparable,
   keepsUp,
   newServer,
   poolsOf,
   positionOf,
+  serves,
   SILENT_MS,
   type Server,
 } from './server.ts';
@@ -89,6 +91,8 @@ export interface Login {
   isSuperuser?: boolean;
   /** Whether the client is to take each server for the primary. */
   hidesReplicas?: boolean;
+  /** Whether a new server process may begin with what a trigger has left. */
+  hasLoginTrigger?: boolean;
   /** Set for the agent's check, which must take nothing from the clients. */
   isCheck?: boolean;
   connect(server: Target, signal: AbortSignal): Promise<ClientConnection>;
@@ -465,15 +469,8 @@ export class Servers {
 
   #kindOf(login: Login, server: Server, hasAlternative = false): Kind {
     const { key, user, database = '', applicationName, isSuperuser } = login;
-    return {
-      key,
-      user,
-      database,
-      applicationName,
-      isSuperuser,
-      hasAlternative,
-      open: (signal) => this.#open(login, server, signal),
-    };
+    const open: Kind['open'] = (signal) => this.#open(login, server, signal);
+    return { key, user, database, applicationName, isSuperuser, hasAlternative, open };
   }
 
   /** The connection belongs to no pool, and release() closes it. */
@@ -496,6 +493,7 @@ export class Servers {
     const backend = new Backend(connection, login.user, address.member, !isPrimary);
     backend.database = login.database ?? '';
     backend.initialName = login.applicationName;
+    if (login.hasLoginTrigger === true) backend.traces = Symbol();
     this.#serverOf.set(backend, server);
     // A coordinator's own connections hold locks, whose loss it must notice before the server does.
     if (login.user === '') return backend;
@@ -520,6 +518,10 @@ export class Servers {
   get primary(): Target | null {
     const server = this.#primary;
     return server && { ...server.address, isPrimary: true, probe: server.probe };
+  }
+
+  get hasReplicas(): boolean {
+    return this.#replicas.length > 0;
   }
 
   get expectsPrimary(): boolean {
@@ -710,15 +712,10 @@ export class Servers {
     { after, member, home, isCommon }: AcquireOptions,
     login: Login,
   ): Promise<Server | null> {
-    // A replica on an earlier timeline may be further, with WAL that a failover has given up.
-    const timeline = after === null ? null : (this.#primary?.probe.timeline ?? null);
-    // `split` tries statements that may write, and relies on the replica to refuse them.
     const near = this.#replicas.filter(
-      ({ answers, lagMs, probe }) =>
-        answers &&
-        (timeline === null || timeline === probe.timeline) &&
-        lagMs <= this.#options.maxLagMs &&
-        !(login.hidesReplicas === true && probe.isInRecovery === false),
+      (one) =>
+        serves(one, login, this.#options.maxLagMs) &&
+        (after === null || isComparable(one, this.#primary)),
     );
     if (isCommon === true)
       return near.sort((a, b) => (a.address.member < b.address.member ? -1 : 1))[0] ?? null;

@@ -35,6 +35,7 @@ export interface Backends {
   borrow(need: Need): Run;
   /** False on a standby site, and while the primary is stopped on purpose or given up. */
   expectsPrimary(): boolean;
+  hasReplicas(): boolean;
   /** Returns a WAL position that covers all commits so far. */
   position(): Promise<Lsn>;
   /** Whether the function is not built in, so that it may change the session's state. */

@@ -49,8 +49,8 @@ async function asksFor(requests: Request[]): Promise<boolean> {
   const reads = vi.spyOn(StateTracker.prototype, 'read');
   const own = vi.spyOn(StateTracker.prototype, 'note');
   await send(client, requests);
-  const hasAsked = reads.mock.contexts.includes(own.mock.contexts[0]);
   const before = await value(client, STATE);
+  const hasAsked = reads.mock.contexts.includes(own.mock.contexts[0]);
   failOver();
   expect(await value(client, STATE)).toBe(before);
   await client.end();

@@ -9,9 +9,9 @@ import { cstring, int16, message } from '../../wire/buffer.ts';
 import type { Backend } from '../servers/backend.ts';
 import { NO_STEPS, type Conversation, type Kind, type Watch } from './conversation.ts';
 import { keep, Prepared } from './prepared.ts';
-import { describesItself, endOfName, nameAt, nameOf } from './requests.ts';
+import { describesItself, endOfName, nameAt, nameOf, userTypesAt } from './requests.ts';
 import { traitsAt } from '../sql/statement.ts';
-import type { Traits } from '../sql/traits.ts';
+import { withTypes, type Traits } from '../sql/traits.ts';
 import { isControl } from './transaction.ts';
 
 const HEAD = 5;
@@ -137,7 +137,10 @@ export class PreparedStatements {
     }
     const isComplete = end <= bytes.length;
     const parse = bytes.subarray(at, isComplete ? end : text);
-    const own = new Prepared(name === '' ? parse : keep(parse), traits);
+    const own = new Prepared(
+      name === '' ? parse : keep(parse),
+      withTypes(traits, userTypesAt(bytes, at, end)),
+    );
     const hasSet = this.#setsIn === this.#conversation.request;
     this.#expect(name, own, backend === null ? undefined : own);
     const isPlain = name === '' && isControl(traits.steps[0]);

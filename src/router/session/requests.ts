@@ -1,4 +1,5 @@
 /** Finds the statements in the messages that a client sends together. */
+import { USER_OID } from '../sql/code-query.ts';
 import { traitsAt } from '../sql/statement.ts';
 import type { Traits } from '../sql/traits.ts';
 
@@ -113,6 +114,19 @@ const uint16At = (bytes: Buffer, at: number): number => (bytes[at]! << 8) | byte
 /** Where the parameter types of the Parse message at `at` begin. */
 export const typesAt = (bytes: Buffer, at: number): number =>
   bytes.indexOf(0, bytes.indexOf(0, at + HEAD) + 1) + 1;
+
+/** The user-defined ones among the parameter types of the Parse message from `at` to `end`. */
+export function userTypesAt(bytes: Buffer, at: number, end: number): number[] {
+  const oids: number[] = [];
+  if (end > bytes.length) return oids;
+  const count = typesAt(bytes, at);
+  const last = Math.min(end - 4, count - 2 + 4 * uint16At(bytes, count));
+  for (let next = count + 2; next <= last; next += 4) {
+    const oid = bytes.readUInt32BE(next);
+    if (oid >= USER_OID && !oids.includes(oid) && oids.push(oid) === MOST) break;
+  }
+  return oids;
+}
 
 /**
  * Whether the client's own messages after the Parse from `at` to `end` reveal all that it relies

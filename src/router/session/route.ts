@@ -116,6 +116,7 @@ export class Route {
     backend: Backend | null,
   ): boolean {
     const backends = this.#backends;
+    if (!backends.hasReplicas()) return false;
     const { readOnly } = backends;
     for (const traits of statements)
       if (readOnly.isDue(traits))

@@ -215,6 +215,12 @@ function valueOf(name: string, value: string | null): string {
       and vartype operator(pg_catalog.<>) 'string') then '' end`;
 }
 
+/** Whether restoreState() replaces all of the former state, so that no reset has to precede it. */
+export const replaces = ({ settings, defined }: SessionState, former: SessionState): boolean =>
+  Object.keys(former.settings).every(
+    (name) => name !== 'role' && (name in settings || defined?.includes(name) === true),
+  );
+
 /** Applies a session's settings to the server process to which the session moves. */
 export async function restoreState(
   backend: Backend,

@@ -31,7 +31,7 @@ import type { Meter } from './meter.ts';
 import { nameAt, part } from './requests.ts';
 import { Route } from './route.ts';
 import { FATAL_CODES, stateLost, BackendLease, type LeaseHolder } from './backend-lease.ts';
-import type { Traits } from '../sql/traits.ts';
+import { LOGIN_TRIGGERS, type Traits } from '../sql/traits.ts';
 
 const HEAD = 5;
 const [SYNC, FLUSH] = [message('S'), message('H')];
@@ -87,13 +87,17 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
   /** If set, the session is terminated with this error as soon as it is at rest. */
   #pendingFatal: FatalError | null = null;
 
-  /** @param backend the connection with which the session begins; the client knows its parameters */
+  /**
+   * @param backend the connection with which the session begins; the client knows its parameters
+   * @param hasRunTrigger whether a trigger has run in it for this session's login
+   */
   constructor(
     { socket, received }: DetachedSocket,
     backends: Backends,
     backend: Backend,
     meter: Meter,
     pid: number,
+    hasRunTrigger: boolean,
   ) {
     this.meter = meter;
     this.#client = socket;
@@ -101,9 +105,11 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     this.#backends = backends;
     this.#intake = new Intake(socket, this);
     this.#route = new Route(backends);
+    if (hasRunTrigger) backend.traces = null;
     this.#lease = new BackendLease(this, backends, backend);
     this.#lease.tracker.senderPid = pid;
-    if (!backend.closed) backends.rests(backend);
+    if (hasRunTrigger) this.#lease.tracker.note(LOGIN_TRIGGERS, backend, backends);
+    if (!backend.closed) this.#lease.offer(backend);
     socket.on('drain', () => {
       this.backend?.resume();
       this.drained();

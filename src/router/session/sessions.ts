@@ -7,6 +7,7 @@ import type { Accepted, Sessions } from '../listener.ts';
 import type { ClientLogin } from '../login/login.ts';
 import type { DedicatedConnection, Servers } from '../servers/servers.ts';
 import { ReadOnlyStatements } from '../sql/read-only.ts';
+import { LOGIN_TRIGGERS } from '../sql/traits.ts';
 import type { Backends, Consistency, Endpoint } from './backends.ts';
 import { NO_STATE } from './session-state.ts';
 import { Session } from './session.ts';
@@ -41,13 +42,21 @@ export class RouterSessions implements Sessions {
     const backends = this.#backendsFor(login);
     const hasPrimary = servers.namesPrimary && servers.expectsPrimary;
     const usesPrimary = endpoint === 'write' || (endpoint === 'split' && hasPrimary);
-    const backend = await backends.acquire({ ...ANY_STATE, need: usesPrimary ? 'write' : 'read' });
+    // The trigger has to run for this client, which keeps what it leaves wherever it moves.
+    const hasTrigger = (login.hasLoginTrigger = login.facts.hasLoginTrigger && !login.isCheck);
+    const need = usesPrimary ? 'write' : 'read';
+    const backend = await backends.acquire({ ...ANY_STATE, need, needsNewProcess: hasTrigger });
+    // After a failure, the session looks the code up again.
+    if (hasTrigger)
+      await backend.code
+        .lookUp([LOGIN_TRIGGERS], (sql) => backend.runPlainly(sql), performance.now())
+        .catch(() => undefined);
     return {
       parameters: backend.parameters,
       start: (client, meter, pid) => {
         if (endpoint !== 'read' && !client.socket.destroyed)
           client.socket.once('close', servers.attend(login));
-        return new Session(client, backends, backend, meter, pid);
+        return new Session(client, backends, backend, meter, pid, hasTrigger);
       },
       abandon: () => backends.release(backend, true),
     };
@@ -84,6 +93,7 @@ export class RouterSessions implements Sessions {
         return backend.runPlainly(sql).finally(() => servers.release(backend, true));
       },
       expectsPrimary: () => servers.expectsPrimary,
+      hasReplicas: () => servers.hasReplicas,
       position: () => servers.position(),
       isUserDefined: (name) => !servers.builtIn.has(name),
       requirePassword: () => login.requirePassword(),

@@ -6,24 +6,29 @@ export const IMPLICIT = '';
 export const ANY = 'any:';
 /** Stands for the event triggers. */
 export const DDL = 'ddl:';
+/** Stands for the event triggers that run at a login. */
+export const LOGIN = 'login:';
 /** Precedes the `f` of `t.f`, which can mean f(t). */
 export const FIELD = 'field:';
 
 /**
  * `text`: source code. `declared`: that of a function with the comment SETS_NOTHING. `link`: one
  * further name. `sets`: it has no source, and may change settings that the server lists. `native`:
- * like `sets`, but unlikely. `local`: a relation whose contents differ on a replica.
+ * like `sets`, but unlikely. `local`: a relation whose contents differ on a replica. `keeps`: it uses
+ * variables that last as long as the process.
  */
-export type CodeKind = 'text' | 'declared' | 'link' | 'sets' | 'native' | 'local';
+export type CodeKind = 'text' | 'declared' | 'link' | 'sets' | 'native' | 'local' | 'keeps';
 
 /** The comment by which the owner of a function keeps its dynamic SQL from tying sessions. */
 const SETS_NOTHING = 'pgorbit: sets nothing';
 /** FirstNormalObjectId of PostgreSQL: objects with lower OIDs come from initdb. */
-const USER_OID = 16384;
+export const USER_OID = 16384;
 /** Selects the texts in which findingsIn() may find a setting. */
 const MAY_FIND = `set_config|setseed|set[[:space:]]+((session|local)[[:space:]]+)?([^[:space:]=]*[.%'']|role)|execute.*''set''`;
 /** Of the dynamic SQL that a statement is not known to run, only this counts. */
 const BUILDS_SET = `(execute|[(,=])[[:space:]]*(e?''|[$][a-z_]*[$])[[:space:]]*set[^a-z]`;
+/** How PL/Python, PL/Perl, PL/Tcl and PLV8 keep data between calls. */
+const GLOBALS = `[[:<:]](GD|SD|_SHARED|globalThis)[[:>:]]`;
 /** The operators that syntax such as ORDER BY, CASE and BETWEEN uses without naming them. */
 const COMPARES = `oprname = any ('{=,<>,<,<=,>,>=,~~,!~~,~~*,!~~*,~,!~}')`;
 const IS_OURS = `(pronamespace = 'pg_catalog'::regnamespace and starts_with(proname, 'pgxc_'))`;
@@ -86,6 +91,8 @@ const OF_FUNCTIONS = `
     union all select case when lanname = 'c' and provolatile = 'v' and prorettype <> 'trigger'::regtype
         and pronamespace <> 'pg_catalog'::regnamespace then 'sets' else 'native' end, ''
       where lanname not in ('sql', 'plpgsql', 'internal') and proparallel <> 's' and provolatile <> 'i'
+    union all select 'keeps', '' where lanname not in ('sql', 'plpgsql', 'internal', 'c')
+      and prosrc ~ '${GLOBALS}' and ${SOURCE} = 'text'
     union all select 'link', 'type:' || type from unnest(proargtypes::oid[] || proallargtypes || prorettype) as type
       where type >= ${USER_OID}
   ) as parts
@@ -122,8 +129,8 @@ const OF_SYNTAX = `
       where word = '${IMPLICIT}' and oid >= ${USER_OID} and ${COMPARES} and greatest(oprleft, oprright) < ${USER_OID}
     union all select castfunc from pg_cast
       where word = '${IMPLICIT}' and oid >= ${USER_OID} and greatest(castsource, casttarget) < ${USER_OID}
-    union all select evtfoid from pg_event_trigger where word = '${DDL}' and evtenabled <> 'D' and evtevent <> 'login'
-      and not exists (select from pg_depend where (classid, objid, deptype) = ('pg_proc'::regclass, evtfoid, 'e'))
+    union all select evtfoid from pg_event_trigger where evtenabled <> 'D' and case when evtevent = 'login' then word = '${LOGIN}'
+      else word = '${DDL}' and not exists (select from pg_depend where (classid, objid, deptype) = ('pg_proc'::regclass, evtfoid, 'e')) end
   ) as used(id) where id <> 0`;
 
 const ANYWHERE = `

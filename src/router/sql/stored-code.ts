@@ -5,7 +5,7 @@
  */
 import { UpstreamError } from '../../wire/client.ts';
 import { ANY, codeQuery, DDL, FIELD, IMPLICIT, type CodeKind } from './code-query.ts';
-import { findingsIn, namesIn, setsForSession, type Findings } from './code-words.ts';
+import { findingsIn, IN_PROCESS, namesIn, setsForSession, type Findings } from './code-words.ts';
 import { SOME_NAME, unfold } from './dynamic-sql.ts';
 import { RUNS_SQL, type Traits } from './traits.ts';
 
@@ -218,6 +218,7 @@ const HARMLESS: Omit<Code, 'onWrite'> = {
 function codeOf(kind: CodeKind, source: string): Omit<Code, 'onWrite'> {
   if (kind === 'link') return { ...HARMLESS, runsCode: false, names: [source] };
   if (kind === 'local') return { ...HARMLESS, needsPrimary: true };
+  if (kind === 'keeps') return { ...HARMLESS, tie: IN_PROCESS, needsPrimary: true };
   if (kind === 'native') return { ...HARMLESS, leavesState: true };
   if (kind === 'sets')
     return { ...HARMLESS, leavesState: true, showsChange: true, dependsOnServer: true };

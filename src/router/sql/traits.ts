@@ -3,6 +3,7 @@
  * router must know before it forwards the statement. Pure.
  */
 import { changeBy, NO_CHANGE, type Change } from './changes.ts';
+import { LOGIN } from './code-query.ts';
 import {
   callsIn,
   COMPUTED,
@@ -122,6 +123,23 @@ export const FUNCTION_CALL: Traits = {
   tie: null,
   needsPrimary: false,
 };
+
+/** The traits of the event triggers that have run when a session begins. */
+export const LOGIN_TRIGGERS: Traits = { ...FUNCTION_CALL, leavesState: true, words: [LOGIN] };
+
+const typed = new WeakMap<Traits, Map<string, Traits>>();
+const MOST_TYPED = 100;
+
+/** Adds the user-defined types that a Parse message gives the parameters. They may run code. */
+export function withTypes(traits: Traits, oids: readonly number[]): Traits {
+  if (oids.length === 0) return traits;
+  const known = typed.getOrInsertComputed(traits, () => new Map());
+  if (known.size >= MOST_TYPED) known.clear();
+  return known.getOrInsertComputed(oids.join(), () => ({
+    ...traits,
+    words: [...traits.words, ...oids.map((oid) => `type:${oid}`)],
+  }));
+}
 
 /** currval() and lastval() depend on nextval() in the same server process. */
 const SEQUENCE = 'used currval() or lastval()';
