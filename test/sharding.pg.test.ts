@@ -62,6 +62,22 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     expect((await cluster.member('n2')).role).toBe('primary');
   });
 
+  test.runIf(engine === 'citus')(
+    "the coordinator's own account can check serializable transactions and hold commits back (only with Citus)",
+    async () => {
+      const commit = (sql: string): Promise<unknown> =>
+        runAt(uri, 'begin isolation level serializable', sql, 'commit');
+      await commit('select from accounts, branches where accounts.id = 1');
+      await expect(commit('table accounts')).rejects.toMatchObject({ code: '0A000' });
+      const reader = await connect(uri);
+      onTestFinished(() => reader.end());
+      const notices: unknown[] = [];
+      reader.on('notice', ({ message }) => notices.push(message));
+      await reader.query('begin; select now(), pg_sleep(0.05), count(*) from accounts; commit');
+      expect(notices).toEqual([]);
+    },
+  );
+
   test('CREATE NODE confirms a replica, and ALTER NODE promotes it while transfers continue', async () => {
     await cluster.waitHealthy();
     const { port } = await cluster.member('n1');

@@ -101,6 +101,8 @@ class CitusExecutor extends Executor {
   /** Whether the open transaction has executed TRUNCATE, and has declared a cursor on several shards. */
   #truncates = false;
   #hasCursor = false;
+  /** Whether its snapshots are those of one statement, which follows them at once. */
+  #isBrief = false;
 
   constructor(
     context: Context,
@@ -174,6 +176,7 @@ class CitusExecutor extends Executor {
     if (locking !== null) {
       await this.#snapshots.take(transaction, database.tables.datanodes, locking);
       transaction.snapshotMap = database.tables.map;
+      this.#isBrief = locking.within !== undefined;
     }
     if (!isNew) return;
     await transaction.on(GTM);
@@ -231,11 +234,14 @@ class CitusExecutor extends Executor {
         this.#noteWrite(isLocal && !runsCodeOnGtm(statement) ? GTM : key && `${owner} ${key}`);
       if (statement.kind === 'define') this.#truncates ||= firstWord(request) === 'truncate';
       if (readsSeveral) return this.#betweenCommits(request, statement);
-      return correction === null
+      const end = await (correction === null
         ? this.#onGtm(request, statement)
         : this.described(request, (text, description) =>
             runCorrected(correction, text, description, request, context),
-          );
+          ));
+      if (transaction.snapshotMap !== null && !this.#isBrief && !isLocal)
+        await this.#snapshots.refuseIfMoved(transaction);
+      return end;
     }
     try {
       const isIsolated =

@@ -314,4 +314,18 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
     const one = await session("select set_config('app.n', n::text, false) from r");
     expect(await value(one, 'show app.n')).toBe('0');
   });
+
+  it('does not take a shard for empty that has moved since the snapshot', async () => {
+    await client.query(`create table moving (id int) distribute by roundrobin;
+      insert into moving values (1)`);
+    const count = 'select count(*)::int from moving';
+    const reader = await session('begin isolation level repeatable read', 'select 1');
+    const move = `select citus_move_shard_placement(shardid, s.nodename, s.nodeport, n.nodename, n.nodeport, 'block_writes')
+      from citus_shards s, pg_dist_node n where table_name = 'moving'::regclass and groupid <> 0 and n.nodeport <> s.nodeport`;
+    await session('begin', 'drop table moving', 'rollback');
+    expect(await value(reader, count)).toBe(1);
+    await gtm.value(move);
+    expect(await failure(reader.query(count))).toBe('40001');
+    expect(await value(client, count)).toBe(1);
+  });
 });

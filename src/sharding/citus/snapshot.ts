@@ -18,6 +18,11 @@ import { Hold } from './hold.ts';
 const BEGIN_EVERYWHERE = `
 set local citus.max_adaptive_executor_pool_size = 1; set local citus.multi_shard_modify_mode = sequential;
 select pg_catalog.broadcast_intermediate_result('pgorbit_snapshot', 'select')`;
+/** The placements in the transaction's snapshot that another transaction has tried to remove. */
+const DOUBTFUL_PLACEMENTS = `
+select placementid, groupid, logicalrelid::pg_catalog.oid from pg_catalog.pg_dist_placement as p
+  join pg_catalog.pg_dist_shard as s on s.shardid operator(pg_catalog.=) p.shardid
+where p.xmax operator(pg_catalog.<>) '0'::pg_catalog.xid`;
 const RETRY_MS = 50;
 const LOCK_NOT_AVAILABLE = '55P03';
 
@@ -104,6 +109,24 @@ export class Snapshots {
           { detail: error.message },
         );
     }
+  }
+
+  /**
+   * To be called after a statement. Citus reads a shard where it is now, but its copy there is newer than the
+   * snapshots, and so seems to be empty.
+   * @throws ClientError 40001 if a shard has moved since the transaction took its snapshots
+   */
+  async refuseIfMoved(transaction: Transaction): Promise<void> {
+    const doubtful = await (await transaction.on(GTM)).backend.run(DOUBTFUL_PLACEMENTS);
+    if (doubtful.length === 0) return;
+    const moved = await this.#gate.ask(
+      GTM,
+      `select from (values ${doubtful.map((row) => `(${row.join()})`).join()}) as old (id, node, relation)
+      join pg_dist_partition on logicalrelid::oid = relation::oid and repmodel <> 't'
+      where (id, node) not in (select placementid, groupid from pg_dist_placement) limit 1`,
+    );
+    if (moved.length > 0)
+      throw new ClientError('40001', 'could not serialize access because a shard has been moved');
   }
 
   close(): void {
