@@ -159,7 +159,8 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await cluster.must('backup');
     await runAt(await cluster.uri(), 'insert into notes values (4)');
     await openView(page, 'storage');
-    await expect.poll(sentence).toMatch(/^One backup can be restored/);
+    await expect.poll(sentence).toBe('No further moment can be marked');
+    await page.getByText(/^One backup can be restored/).waitFor();
     expect(await page.locator('.mistakes').count()).toBe(0);
     expect(await accessibilityFaults(page)).toEqual([]);
     const shown = await page.locator('.restore .command code').innerText();

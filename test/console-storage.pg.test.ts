@@ -192,11 +192,39 @@ test('another search finds deleted rows, which are counted and then merged', asy
   await openView(page, 'storage');
 }, 400_000);
 
+test('a small deletion is found by its table, and the events say that only a copy is ready', async () => {
+  await runAt(
+    uri,
+    'create table few (id int primary key)',
+    'insert into few select generate_series(1, 200)',
+    'delete from few',
+  );
+  await page.getByRole('textbox', { name: 'Table' }).fill('few');
+  await page.keyboard.press('Enter');
+  const row = page.locator('.mistakes li', { hasText: 'DELETE public.few · 200 rows' });
+  await row.getByRole('button').click();
+  const dialog = page.locator('.act-dialog');
+  expect(await carryOut(dialog)).toContain('The former rows of public.few');
+  await page.keyboard.press('Escape');
+  await openView(page, 'overview');
+  await expect
+    .poll(() =>
+      page
+        .getByText(/^(A copy of the former|Data brought back)/)
+        .first()
+        .innerText(),
+    )
+    .toMatch(/^A copy of the former rows is ready/);
+  await openView(page, 'storage');
+}, 400_000);
+
 test('offers a branch of the chosen moment, and fits a phone', async () => {
   await page.getByRole('button', { name: 'Make a branch of this moment…' }).click();
   await expect
     .poll(() => page.locator('dialog .command code').first().innerText())
     .toMatch(/^pgorbit .*branch create .*--at/);
+  await page.getByRole('textbox', { name: 'Name' }).fill('My Branch');
+  await page.getByText('A name is a lower-case letter, followed by').waitFor();
   await page.keyboard.press('Escape');
   await page.setViewportSize(PHONE);
   await expect.poll(() => sidewaysOverflow(page)).toBe(0);

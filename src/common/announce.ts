@@ -33,6 +33,10 @@ export class Announcement {
     void this.#tell();
   }
 
+  get id(): string {
+    return this.#operation.id;
+  }
+
   show(progress: Partial<Pick<Envelope, 'step' | 'detail'>>): void {
     this.#operation = { ...this.#operation, ...progress };
   }

@@ -9,8 +9,9 @@
  * An archiver's index names its slot and its folder. A repository keeps its archiver, and so the WAL
  * that is retained for it, wherever the manifest lists the repository. Pure.
  */
-import type { GroupStatus, RepositoryStatus } from '../model/api.ts';
+import type { ArchiveStatus, GroupStatus, RepositoryStatus } from '../model/api.ts';
 import type { ArchiveRecord, GroupRecord } from '../model/record.ts';
+import { restorability, type Restorability } from '../model/restorable.ts';
 import type { NamedRepository } from '../model/restore.ts';
 import type { GroupSpec } from '../model/spec.ts';
 
@@ -109,3 +110,38 @@ export function archivingHosts(groups: readonly GroupStatus[], name: string): st
   const archives = dependentGroups(groups, name).flatMap((group) => archivesOf(group));
   return [...new Set(archives.flatMap(({ host }) => host ?? []))];
 }
+
+/** The group that has the backups of this one: the gtm of a datanode, and otherwise itself. */
+export const backupOwner = (groups: readonly GroupStatus[], group: GroupStatus): GroupStatus =>
+  groups.find(({ sharding }) => sharding?.datanodes.includes(group.name)) ?? group;
+
+/**
+ * What a repository can restore of a group, according to the status. In the repository of its gtm, a
+ * datanode is restored with the whole cluster.
+ * @param to by default the first repository
+ */
+export function restorabilityOf(
+  groups: readonly GroupStatus[],
+  group: GroupStatus,
+  now: number,
+  to?: string,
+): Restorability {
+  const find = (of: GroupStatus): Repository<GroupStatus> | undefined =>
+    to === undefined ? repositoriesOf(of)[0] : repositoryAt(of, to);
+  const gtm = backupOwner(groups, group);
+  const owner = find(gtm) === undefined ? group : gtm;
+  const own = find(owner);
+  const datanodes = owner.sharding?.datanodes;
+  return restorability(
+    own && { ...own, datanodes: datanodes ? archivesAt(groups, datanodes, own.archive.to) : null },
+    now,
+  );
+}
+
+/** The archives that these groups have in one repository. */
+export const archivesAt = (
+  groups: readonly GroupStatus[],
+  names: readonly string[],
+  to: string,
+): ArchiveStatus[] =>
+  groups.flatMap((one) => (names.includes(one.name) && repositoryAt(one, to)?.archive) || []);

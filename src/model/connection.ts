@@ -40,7 +40,7 @@ export interface Connection extends Destination {
 /** The result can stand between single quotes. */
 const encoded = (text: string): string => encodeURIComponent(text).replaceAll("'", '%27');
 
-const hostList = ({ hosts }: Destination): string =>
+export const hostList = ({ hosts }: Destination): string =>
   hosts.map(({ address, port }) => hostPort(address, port)).join(',');
 
 const queryOf = (pairs: readonly (readonly [string, string])[]): string =>

@@ -88,7 +88,7 @@ export const recoveryWindow = object({
   backups: list(restorable),
   /**
    * From the end of the first backup to `readAt` or later, without holes. A sharded cluster has none,
-   * because its marks are not read here.
+   * because the status has the range of its marks.
    */
   spans: list(span),
   /** What is wrong with backups that can't be read. A restore then has to name its backup. */

@@ -68,7 +68,7 @@ export const OTHER_KINDS = [
   'document-unreadable', 'notify-failing', 'notify-refused', 'callback-failed',
   // Changes and operations
   'manifest-changed', 'change-failed', 'operation-begun', 'operation-done', 'operation-failed',
-  'paused', 'resumed', 'statement-canceled', 'session-ended',
+  'undo-copied', 'undo-complete', 'paused', 'resumed', 'statement-canceled', 'session-ended',
   // Credentials and logins
   'token-created', 'admin-joined', 'certificate-issued', 'password-set', 'role-password-changed',
   'passwords-replaced', 'passwords-kept', 'console-link-created', 'console-login', 'console-logout',

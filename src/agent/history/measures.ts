@@ -6,7 +6,7 @@ import type { GroupRecord, MemberRecord } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { parseLsn } from '../../system/lsn.ts';
 
-type ReportOf = (member: string) => MemberReport | undefined;
+type ReportOf = (member: string) => MemberReport | null | undefined;
 
 /** By member. One that has not reported recently has no entry. */
 export function measuresOf(
@@ -19,9 +19,8 @@ export function measuresOf(
   const all: Record<string, MemberMeasures> = {};
   for (const member of Object.values(record.members)) {
     const report = reportOf(member.name);
-    if (report === undefined) continue;
+    if (report == null) continue;
     const { rates, backends = null, maxConnections = null, since = null } = report.activity ?? {};
-    const stream = streamOf(member, report, reportOf);
     all[member.name] = {
       writes: report.inRecovery === false ? (rates?.writes ?? null) : null,
       reads: rates?.reads ?? null,
@@ -29,9 +28,9 @@ export function measuresOf(
       sessions: report.sessions,
       backends,
       maxConnections,
-      lagMs: lagOf(member, report, stream),
+      lagMs: lagOf(member, report, reportOf),
       since,
-      stream,
+      stream: streamOf(member, report, reportOf),
     };
   }
   return all;
@@ -46,7 +45,7 @@ function streamOf(
     return null;
   const upstream = reportOf(goal.upstream.member);
   const follower = upstream?.followers.find((one) => one.name === name);
-  if (upstream === undefined || follower === undefined) return null;
+  if (upstream == null || follower === undefined) return null;
   const end = upstream.received ?? upstream.lsn;
   // PostgreSQL keeps the last delays for a while when nothing is written, and a logger's for ever.
   const isIdle =
@@ -66,11 +65,20 @@ function streamOf(
   };
 }
 
-function lagOf({ role }: MemberRecord, report: MemberReport, stream: Stream | null): number | null {
+/**
+ * The lag in the status and in the plots. The member's own figure comes last: it is the age of the last
+ * replayed commit, and so includes the idle time before a write.
+ */
+export function lagOf(
+  member: MemberRecord,
+  report: MemberReport,
+  reportOf: ReportOf,
+): number | null {
   // A standby without WAL has replayed all that it has, however far behind it is.
   if (report.streamingFrom === null) return null;
+  const stream = streamOf(member, report, reportOf);
   if (stream === null) return report.lagMs;
-  const isLogger = role === 'logger';
+  const isLogger = member.role === 'logger';
   const reached = isLogger ? stream.flushed : stream.replayed;
   const isBehind =
     stream.upstream !== null && reached !== null && parseLsn(reached) < parseLsn(stream.upstream);

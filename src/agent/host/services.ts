@@ -186,6 +186,7 @@ export const servicesOf = (
     host,
     account,
     log,
+    tell,
     announce: (what) => agent.operations.announce(what),
   }),
   archivers: new HostServices<ArchiverFile, ArchiverRunner>({

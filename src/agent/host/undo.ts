@@ -6,7 +6,7 @@ import { randomUUID } from 'node:crypto';
 import { clearScratch } from '../../backup/copy/scratch.ts';
 import type { Announced, Announcement } from '../../common/announce.ts';
 import type { Calls } from '../../common/api/calls.ts';
-import { conflictRefusal, unknownOutcome } from '../../decide/cluster/undo.ts';
+import { conflictRefusal, undoEvent, unknownOutcome } from '../../decide/cluster/undo.ts';
 import { startJob } from '../../jobs/start.ts';
 import type { UndoJob } from '../../jobs/undo/tasks.ts';
 import type { Begun } from '../../model/operation.ts';
@@ -16,7 +16,7 @@ import { Lifecycle, sleep } from '../../system/lifecycle.ts';
 import type { HostOptions } from './options.ts';
 
 type State = Calls['GET /v1/undo']['answer'];
-type Options = Pick<HostOptions, 'home' | 'host' | 'account' | 'log'> & {
+type Options = Pick<HostOptions, 'home' | 'host' | 'account' | 'log' | 'tell'> & {
   announce: (what: Announced) => Announcement;
 };
 
@@ -80,6 +80,8 @@ export class HostUndo {
       );
       const { result } = outcome as { result?: UndoResult };
       const isRefused = result !== undefined && 'merged' in result && !result.merged;
+      const event = result && undoEvent(result);
+      if (operation && event) this.#options.tell({ ...event, group, operation: operation.id });
       await operation?.end(isRefused ? toReport(conflictRefusal(result)) : outcome.error);
       Object.assign(state, outcome);
       ended.abort();

@@ -511,6 +511,25 @@ describe('the status of a group', () => {
     expect(group(statusAt(scene)).members[1]?.lagBytes).toBe(0x200);
   });
 
+  it('does not count the idle time before a write as lag', () => {
+    const sender = { sent: '0/300', written: '0/300', writeMs: 1, flushMs: 1, replayMs: 12_999.5 };
+    const scene = new Scene()
+      .report('n1', {
+        lsn: '0/300',
+        received: null,
+        followers: [{ name: 'n2', term: 1, flush: '0/300', replay: '0/100', synchronous: false }],
+        activity: {
+          writes: 0,
+          commits: 0,
+          rollbacks: 0,
+          maxConnections: 9,
+          senders: { n2: sender },
+        },
+      })
+      .report('n2', { lagMs: 72_000 });
+    expect(group(statusAt(scene)).members[1]?.lagMs).toBe(13_000);
+  });
+
   it('does not give a lag of 0 ms to a replica that gets no WAL', () => {
     const scene = new Scene()
       .report('n2', { lagMs: 0, streamingFrom: null })

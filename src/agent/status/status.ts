@@ -14,7 +14,7 @@ import type {
   RouterStatus,
   StatusDocument,
 } from '../../model/api.ts';
-import { restorability } from '../../model/restorable.ts';
+import { lagOf } from '../history/measures.ts';
 import { progressOf } from '../../members/archiver/archiving.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import { FRESH_MS, isBlank } from '../../decide/group/context.ts';
@@ -49,15 +49,17 @@ import {
   archiverIndex,
   archiversOf,
   archivesOf,
+  repositoriesOf,
   repositoryStatusFields,
+  restorabilityOf,
 } from '../../contract/repositories.ts';
 import type { DiskReport } from '../../model/disk.ts';
 import { hostPort } from '../../system/host-port.ts';
 
 export function statusOf(input: StatusInput): StatusDocument {
-  const groups = Object.values(input.document?.spec.groups ?? {}).map((spec) =>
-    groupStatus(input, spec),
-  );
+  const groups = Object.values(input.document?.spec.groups ?? {})
+    .map((spec) => groupStatus(input, spec))
+    .map((group, _, all) => withRestorable(all, group));
   const leaving = Object.keys(input.document?.leaving ?? {}).filter((name) =>
     input.records.has(name),
   );
@@ -79,6 +81,16 @@ export function statusOf(input: StatusInput): StatusDocument {
     volumes: input.volumes,
     endpoints: served.length === 1 ? served[0]!.endpoints : NO_ENDPOINTS,
   };
+}
+
+/** In a sharded cluster this depends on all groups. Only the range depends on the time of day. */
+function withRestorable(all: readonly GroupStatus[], group: GroupStatus): GroupStatus {
+  const repositories = repositoriesOf(group).map(({ archive, backups }) => ({
+    archive,
+    ...(backups && { backups }),
+    restorable: restorabilityOf(all, group, 0, archive.to).restorable,
+  }));
+  return { ...group, ...repositoryStatusFields(repositories) };
 }
 
 function isStopping({ heard, now }: StatusInput, host: string): boolean {
@@ -236,8 +248,7 @@ function memberStatus(
   // After a change of the primary, a report may still complain that the former one is away.
   const unreached = report?.error && unreachedIn(report.error);
   const isPast = unreached != null && unreached !== goal?.upstream.member;
-  // A standby that gets no WAL has replayed all that it has, however far behind it is.
-  const isCutOff = report?.streamingFrom === null && report.lagMs === 0;
+  const lagMs = report && lagOf(member, report, reportOf);
   return {
     name: member.name,
     role: isPrimary ? 'primary' : member.role,
@@ -267,7 +278,7 @@ function memberStatus(
               ? (follower?.flush ?? report?.received ?? null)
               : (follower?.replay ?? report?.lsn ?? null),
           ),
-    lagMs: isPrimary ? 0 : isCutOff ? null : (report?.lagMs ?? null),
+    lagMs: isPrimary ? 0 : lagMs && Math.ceil(lagMs),
     upstream: followed,
     ...(report?.crash && { crash: report.crash }),
     ...(report?.disk && diskStatus(report.disk)),
@@ -319,8 +330,7 @@ function repositoryStatus(
     error: own?.error ?? null,
   };
   const backups = own?.backups;
-  const { restorable } = restorability([archive], backups);
-  return { archive, ...(backups && { backups }), restorable };
+  return { archive, ...(backups && { backups }) };
 }
 
 /** A host that has not joined has no router yet. It is listed only if no other host has one. */

@@ -4,6 +4,7 @@ import { forgetArchive } from '../../jobs/backup/archive.ts';
 import { type RepositoryOptions, repositoryOf } from '../../jobs/repository.ts';
 import { listStored, type StoredOptions, plainBackup } from '../../jobs/stored.ts';
 import { readSystemHistory, type SystemHistory } from '../../control/backup/histories.ts';
+import { liveRange, plainRange } from '../../control/backup/ranges.ts';
 import { withCluster } from '../../common/client/cluster.ts';
 import { formatBytes } from '../../common/units.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -183,13 +184,18 @@ function list(command: Command): void {
   command.example('pgorbit backup ls\npgorbit backup ls --repo /srv/backups');
   command.run<StoredOptions>(async (context, _operands, options) => {
     const { repository, systems, backups, damaged } = await listStored(context, options);
-    const histories: SystemHistory[] = [];
-    for (const system of systems) histories.push(await readSystemHistory(system));
+    const read: SystemHistory[] = [];
+    for (const system of systems) read.push(await readSystemHistory(system));
+    const infos = backups.map(({ info }) => info);
+    const ranges = await Promise.all(read.map((one) => liveRange(context, repository, one, infos)));
+    const histories = read.map((one, i) => ({ ...one, range: plainRange(ranges[i]!) }));
     context.out.text(
       backups.length === 0 ? `${repository} holds no backup.\n` : renderBackups(backups),
     );
     if (backups.length > 0)
-      context.out.text(histories.map((one) => `\n${renderHistory(one)}`).join(''));
+      context.out.text(
+        read.map((one, i) => `\n${renderHistory(one, ranges[i]!, context.style)}`).join(''),
+      );
     for (const one of damaged) context.progress.warn(one.message);
     context.out.document({ repository, backups: backups.map(plainBackup), histories, damaged });
   });

@@ -1,8 +1,7 @@
 /** Formats the state of a group's backups for `pgorbit status`. */
 import { formatBytes, formatMs, formatTime } from '../../common/units.ts';
-import type { GroupStatus } from '../../model/api.ts';
 import type { BackupStatus, BackupTask, MarksStatus } from '../../model/backups.ts';
-import { restorability } from '../../model/restorable.ts';
+import type { Restorability } from '../../model/restorable.ts';
 import type { Style } from './style.ts';
 
 const RUNNING = {
@@ -17,6 +16,14 @@ const TASKS: Record<BackupTask, string> = {
   prune: 'retention',
   look: 'backups',
 };
+const WITHOUT_RANGE: Partial<Record<Restorability['why'], string>> = {
+  'no-backup': 'nothing, until a backup is taken',
+  gap: 'not up to the present, until a new backup is taken',
+  'cut-off': 'not up to the present, until a new backup is taken',
+  unreadable: 'not known',
+  unread: 'not known',
+  unconfirmed: 'the archives have yet to confirm the first marks',
+};
 const DAY_MS = 86_400_000;
 
 const timeOf = (iso: string): string => formatTime(iso, 's');
@@ -28,22 +35,31 @@ const formatAge = (ms: number): string =>
         .replace('.0 s', ' s')
     : `${Math.floor(ms / DAY_MS)} days`;
 
-/** The archivers record how far they have come every 15 s, and may upload once a minute. */
-const GROWS_MS = 120_000;
-
-function describeMarks(marks: MarksStatus, style: Style): (string | false)[] {
-  const { from, until, problem, lossyFailover: lossy } = marks;
-  const hasStopped = until !== null && Date.now() - Date.parse(until) > GROWS_MS;
-  const start = from === null ? null : Math.ceil(Date.parse(from) / 1000) * 1000;
+/** The range that can be restored, and why it does not reach the present. */
+export function describeRange(
+  { why, range }: Restorability,
+  style: Style,
+  marks?: MarksStatus,
+): (string | false)[] {
+  const from = range && formatTime(Math.ceil(range.from / 1000) * 1000, 's');
   return [
-    start === null
-      ? 'not up to the present, until a backup of all datanodes is followed by archived marks'
-      : until === null || Date.parse(until) < start
-        ? 'the archives have yet to confirm the first marks'
-        : `from ${formatTime(start, 's')} to ${timeOf(until)}`,
-    problem !== null
-      ? style.yellow(`no further moment can be marked: ${problem}`)
-      : hasStopped && style.yellow('this does not grow, because an archive is behind'),
+    range === null
+      ? (WITHOUT_RANGE[why] ?? 'not up to the present')
+      : `from ${from}${range.until === null ? '' : ` to ${formatTime(range.until, 's')}`}`,
+    why === 'behind' && style.yellow('this does not grow, because an archive is behind'),
+    why === 'not-archiving' && style.yellow('an archive gets no WAL'),
+    marks?.problem != null && style.yellow(`no further moment can be marked: ${marks.problem}`),
+  ];
+}
+
+function describeMarks(
+  verdict: Restorability,
+  marks: MarksStatus,
+  style: Style,
+): (string | false)[] {
+  const { from, lossyFailover: lossy } = marks;
+  return [
+    ...describeRange(verdict, style, marks),
     // It is shown for a day, and for as long as a restore can go back behind it.
     lossy !== undefined &&
       (lossy.at > (from ?? '') || Date.now() - Date.parse(lossy.at) < DAY_MS) &&
@@ -53,13 +69,8 @@ function describeMarks(marks: MarksStatus, style: Style): (string | false)[] {
   ];
 }
 
-export function renderSchedule(
-  { sharding, archive }: Pick<GroupStatus, 'sharding' | 'archive'>,
-  status: BackupStatus,
-  style: Style,
-): string {
+export function renderSchedule(verdict: Restorability, status: BackupStatus, style: Style): string {
   const { last, ageMs, next, overdue, running, test, nextTest, errors, ofOtherVersions } = status;
-  const verdict = restorability([archive], status);
   const backups = [
     last === null
       ? errors.some(({ task }) => task === 'look')
@@ -67,8 +78,8 @@ export function renderSchedule(
         : 'none yet'
       : `the last ended ${formatAge(ageMs ?? 0)} ago (${last.label}, ${formatBytes(last.bytes)})`,
     verdict.restorable === true &&
-      status.marks?.from == null &&
-      `${sharding === undefined ? 'restorable from' : 'the oldest is of'} ${formatTime(verdict.from)}`,
+      status.marks === undefined &&
+      `restorable from ${formatTime(verdict.range.from)}`,
     verdict.restorable === false &&
       (last !== null
         ? style.red('none can be restored to the present')
@@ -85,7 +96,9 @@ export function renderSchedule(
     parts.some(Boolean) ? `  ${title}: ${parts.filter(Boolean).join('; ')}\n` : '';
   return [
     line('Backups', backups),
-    status.marks === undefined ? '' : line('Restorable', describeMarks(status.marks, style)),
+    status.marks === undefined
+      ? ''
+      : line('Restorable', describeMarks(verdict, status.marks, style)),
     line('Test restore', tests),
     line('Running', [
       running !== null && `${RUNNING[running.task]}, since ${timeOf(running.startedAt)}`,

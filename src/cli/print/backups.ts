@@ -1,6 +1,9 @@
 import type { SystemHistory } from '../../control/backup/histories.ts';
+import type { LiveRange } from '../../control/backup/ranges.ts';
 import { type Listed, bytesOf } from '../../jobs/stored.ts';
 import { formatLsn } from '../../system/lsn.ts';
+import { describeRange } from './backup-status.ts';
+import type { Style } from './style.ts';
 import { renderTable } from './table.ts';
 import { formatBytes, formatTime } from '../../common/units.ts';
 
@@ -43,13 +46,20 @@ const CAUSES = {
 /** The JSON document has all of them. */
 const MOST_POINTS = 20;
 
-export function renderHistory(history: SystemHistory): string {
+export function renderHistory(
+  history: SystemHistory,
+  live: LiveRange | null,
+  style: Style,
+): string {
   const { system, owner, completeAt, timelines, restorePoints } = history;
   const complete =
     completeAt === null ? '' : `, with all commits up to ${formatTime(completeAt, 's')}`;
   const older = restorePoints.length - MOST_POINTS;
   return [
     `${system}${complete}:\n`,
+    live === null
+      ? ''
+      : `  Restorable: ${describeRange(live.verdict, style, live.marks).filter(Boolean).join('; ')}\n`,
     renderTable(
       timelines,
       ({ timeline, fork, cause, at, clusterId, foreign }) => ({

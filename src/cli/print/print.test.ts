@@ -9,6 +9,7 @@ import { renderStatus } from './status.ts';
 import { COLOUR, PLAIN, styleFor } from './style.ts';
 import { renderTable } from './table.ts';
 import { renderWelcome } from './welcome.ts';
+import { formatTime } from '../../common/units.ts';
 import { displayWidth } from '../../system/width.ts';
 import { healthOf, reason } from '../../model/health.ts';
 import { running } from '../../model/operation.ts';
@@ -445,5 +446,26 @@ describe('renderEvent and renderFindings', () => {
     );
     expect(text).toContain('fail  disk  full\n            → rm\n');
     expect(text).toContain('1 thing must be fixed');
+  });
+});
+
+describe('the status of a sharded cluster', () => {
+  it('gives the end of the range when the marks have stopped', () => {
+    const [from, until] = ['2026-11-21T10:30:04.000Z', '2026-11-21T10:39:40.000Z'];
+    const archive = { to: '/b', state: 'streaming', gap: null, error: null, lsn: null, lagMs: 0 };
+    const backups = {
+      last: { label: 'one', bytes: 1 },
+      next: null,
+      running: null,
+      test: null,
+      nextTest: null,
+      restorableFrom: from,
+      marks: { from, until, problem: 'EACCES' },
+      errors: [],
+    };
+    const gtm = { ...groupStatus('gtm', []), sharding: { datanodes: [] }, archive, backups };
+    expect(renderStatus(statusDocument([gtm as unknown as GroupStatus]), PLAIN)).toContain(
+      `none can be restored to the present\n  Restorable: from ${formatTime(from, 's')} to ${formatTime(until, 's')}; no further moment can be marked: EACCES\n`,
+    );
   });
 });

@@ -24,7 +24,7 @@ import { sentenceOf } from '../../model/operation.ts';
 import { describeHolder } from '../../model/xmin.ts';
 import { runbooksFor } from '../../decide/health/runbooks.ts';
 import { lockWaitsOf } from '../../decide/health/locks.ts';
-import { repositoriesOf, hasSeveral } from '../../contract/repositories.ts';
+import { repositoriesOf, hasSeveral, restorabilityOf } from '../../contract/repositories.ts';
 import { hostPort } from '../../system/host-port.ts';
 import { printable } from '../../system/printable.ts';
 
@@ -245,7 +245,8 @@ function renderGroup(group: GroupStatus, style: Style, status: StatusDocument): 
   lines.push(renderSlots(group.slots ?? [], style), xminLine(group));
   for (const { archive, backups } of repositoriesOf(group)) {
     lines.push(...archiveLines(archive, hasSeveral(group), style));
-    if (backups !== undefined) lines.push(renderSchedule({ ...group, archive }, backups, style));
+    const verdict = restorabilityOf(status.groups, group, Date.now(), archive.to);
+    if (backups !== undefined) lines.push(renderSchedule(verdict, backups, style));
   }
   return lines.join('');
 }

@@ -7,6 +7,7 @@ import {
   commandsFor,
   estimateMs,
   estimateRoom,
+  markedSpans,
   planAt,
   rangesOf,
   readMoment,
@@ -179,4 +180,27 @@ test('quotes the commands, and names the backup where a restore would not find i
   expect(commandsFor({ ...backups, isSharded: true }, plan(10_500) as Way).asNew).toMatch(
     /^pgorbit restore a .* --cluster shop$/,
   );
+  expect(commandsFor({ ...backups, isSharded: true }, plan(60_000) as Way).asNew).toContain(
+    `--cluster shop --at '${writeMoment(60_000)}'`,
+  );
+});
+
+test('a sharded cluster can be restored within the range of its marks, and to its backups', () => {
+  const backups = [backup('a', 1000), backup('b', 5000)];
+  const marked = markedSpans({ ...window, backups }, { from: 2000, until: 8000 }, 9000);
+  expect(rangesOf(marked)).toEqual([
+    { from: 2000, to: 8000, obstacle: null },
+    { from: 8001, to: 9000, obstacle: 'pending' },
+  ]);
+  expect(
+    [1000, 1500, 2000, 5000, 8000, 8500].map((at) => planAt(backups, marked, at)),
+  ).toMatchObject([
+    { to: 'backup', backup: { label: 'a' } },
+    { to: 'nothing', before: 1000, after: 2000 },
+    { to: 'moment', backup: { label: 'a' } },
+    { to: 'backup', backup: { label: 'b' } },
+    { to: 'moment', backup: { label: 'b' } },
+    { to: 'nothing', before: 8000 },
+  ]);
+  expect(markedSpans({ ...window, backups }, null, 9000)).toEqual([]);
 });

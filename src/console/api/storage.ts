@@ -6,6 +6,7 @@ import type {
   Restorable,
   Span,
 } from '../../model/recovery.ts';
+import type { RestorableRange } from '../../model/restorable.ts';
 import type { BackupSettings } from '../../model/spec.ts';
 import { shellCommand } from './shell.ts';
 
@@ -43,6 +44,29 @@ export function spansOf({ spans, readAt }: RecoveryWindow, archivedTo: number | 
       { ...span, from: until + 1 },
     ];
   });
+}
+
+/**
+ * The spans of a sharded cluster, from the range that its marks cover. The moment of a backup is left
+ * out, because it is restored without a mark.
+ */
+export function markedSpans(
+  { backups }: RecoveryWindow,
+  range: RestorableRange | null,
+  now: number,
+): Span[] {
+  if (range?.until == null) return [];
+  const { until } = range;
+  const plain = { abandoned: false, wal: [] };
+  const spans = backups
+    .filter(({ needs }) => needs !== null)
+    .flatMap(({ label, stoppedAt }, i, sound): Span | [] => {
+      const from = Math.max(range.from, stoppedAt + 1);
+      const to = Math.min(until, (sound[i + 1]?.stoppedAt ?? Infinity) - 1);
+      return from > to ? [] : { from, to, obstacle: null, backup: label, ...plain };
+    });
+  if (spans.length === 0 || now <= until) return spans;
+  return [...spans, { from: until + 1, to: now, obstacle: 'pending', backup: null, ...plain }];
 }
 
 export type Range = Pick<Span, 'from' | 'to' | 'obstacle'>;
@@ -181,7 +205,9 @@ export function commandsFor(
     (to === 'backup' || window.damaged.length > 0) && backup.label,
   ];
   const target = isSharded
-    ? []
+    ? to === 'moment'
+      ? ['--at', moment]
+      : []
     : ['--group', group, '--at', to === 'moment' ? moment : backup.stopLsn];
   const source = [
     '--repo',

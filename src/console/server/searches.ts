@@ -12,18 +12,26 @@ const UNFOLLOWED_MS = 30_000;
 
 type Read = (control: Pick<Control, 'signal' | 'progress'>) => Promise<MistakeList>;
 
+interface Queue {
+  last: Promise<void>;
+}
+
 interface Search {
   told: Omit<MistakeSearch, 'found'>;
   stop: AbortController;
   timer?: NodeJS.Timeout;
 }
 
-/** The searches of one group over one number of days. They run one after the other. */
+/** The searches with the same wishes. They run one after the other, as do all that share `queue`. */
 export class Searches {
   readonly #followed = new Map<string, Search>();
   #waiting: Search | null = null;
-  #queue = Promise.resolve();
+  readonly #queue: Queue;
   #found: MistakeSearch['found'] = null;
+
+  constructor(queue: Queue = { last: Promise.resolve() }) {
+    this.#queue = queue;
+  }
 
   get mistakes(): readonly Mistake[] {
     return this.#found?.mistakes ?? [];
@@ -39,7 +47,7 @@ export class Searches {
       };
       this.#waiting = search;
       this.#followed.set(search.told.search, search);
-      this.#queue = this.#queue.then(() => this.#run(search, read));
+      this.#queue.last = this.#queue.last.then(() => this.#run(search, read));
     }
     return { ...this.follow(this.#waiting.told.search), detail: null, found: this.#found };
   }
@@ -83,15 +91,23 @@ export class Searches {
   }
 }
 
-/** By group and days. */
-const all = new Map<string, Map<number, Searches>>();
+/** By group, and then by days and table, the last used last. */
+const all = new Map<string, Map<string, Searches>>();
+
+/** Viewers can name any table, so these searches take turns, and few of their results are kept. */
+const ofTables: Queue = { last: Promise.resolve() };
+const MOST_KEPT = 16;
 
 export const isSearched = (group: string): boolean => all.has(group);
 
-export function searchesOf(group: string, days: number): Searches {
-  const ofGroup = all.get(group) ?? new Map<number, Searches>();
-  const searches = ofGroup.get(days) ?? new Searches();
-  all.set(group, ofGroup.set(days, searches));
+export function searchesOf(group: string, days: number, table?: string): Searches {
+  const ofGroup = all.get(group) ?? new Map<string, Searches>();
+  const key = table === undefined ? `${days}` : `${days} ${table}`;
+  const searches = ofGroup.get(key) ?? new Searches(table === undefined ? undefined : ofTables);
+  ofGroup.delete(key);
+  all.set(group, ofGroup.set(key, searches));
+  const named = [...ofGroup.keys()].filter((one) => one.includes(' '));
+  if (named.length > MOST_KEPT) ofGroup.delete(named[0]!);
   return searches;
 }
 

@@ -1,7 +1,8 @@
 import { expect, it } from 'vitest';
 import type { StatusDocument } from '../../model/api.ts';
 import { running, type Outline } from '../../model/operation.ts';
-import { refuseUndo } from './undo.ts';
+import type { UndoResult } from '../../model/undo.ts';
+import { refuseUndo, undoEvent } from './undo.ts';
 
 const during = (what: Omit<Outline, 'id'>): object => ({
   operations: [running({ id: 'x', ...what })],
@@ -25,4 +26,15 @@ it('refuses only the undo, and only in that group, while a restore in place runs
   expect(judging(status, 'main')).toThrow('a restore is in progress');
   expect(judging(status, 'other')).not.toThrow();
   expect(judging(status, null)).not.toThrow();
+});
+
+it.each([
+  [{ beside: [], missing: [] }, 'undo-complete'],
+  [{ beside: [{}], missing: [] }, 'undo-copied'],
+  [{ beside: [], missing: [{}] }, undefined],
+  [{ merged: true, conflictTables: [] }, 'undo-complete'],
+  [{ merged: true, conflictTables: ['keys'] }, undefined],
+  [{ merged: false, conflictTables: [] }, undefined],
+])('the result %j has the event %s', (result, kind) => {
+  expect(undoEvent(result as UndoResult)?.kind).toBe(kind);
 });

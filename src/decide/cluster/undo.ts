@@ -1,6 +1,8 @@
 /** What the status of a cluster says against an undo. Pure. */
 import type { StatusDocument } from '../../model/api.ts';
 import type { Merged } from '../../model/mistake.ts';
+import type { UndoResult } from '../../model/undo.ts';
+import type { EventDraft } from '../../system/event.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { printable } from '../../system/printable.ts';
 import { admit } from '../operation/admit.ts';
@@ -62,3 +64,20 @@ export const unknownOutcome = (why: string): PgorbitError =>
   new PgorbitError('outcome-unknown', `it is not known whether the data are back: ${why}`, {
     hint: 'either all are back or none: look for them, and run the command again if they are missing',
   });
+
+/** What a step has done to the tables; null if it has left something out, or is no step that writes. */
+export function undoEvent(result: UndoResult): EventDraft | null {
+  const complete: EventDraft = {
+    level: 'info',
+    kind: 'undo-complete',
+    message: 'the data are back',
+  };
+  if ('merged' in result)
+    return result.merged && result.conflictTables.length === 0 ? complete : null;
+  if (!('beside' in result)) return null;
+  if (result.beside.length === 0 && !result.merge)
+    return result.missing.length === 0 ? complete : null;
+  const message =
+    'a copy of the former rows is ready, and their tables are unchanged until the merge';
+  return { level: 'info', kind: 'undo-copied', message };
+}

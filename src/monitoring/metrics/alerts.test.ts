@@ -100,7 +100,13 @@ const CASES: Record<string, Case> = {
       }),
     fires: 'SlotAtRisk',
   },
-  'lag in time': { fault: ({ reports }) => (reports.n2.lagMs = 90_000), fires: 'ReplicationLag' },
+  'lag in time': {
+    fault: ({ reports: { n1, n2 } }) => {
+      n1.lsn = '0/200';
+      n2.lagMs = 90_000;
+    },
+    fires: 'ReplicationLag',
+  },
   'lag in time and bytes': {
     fault: ({ reports: { n1, n2 } }) => {
       n1.lsn = n1.followers[1]!.flush = '1/0';

@@ -1,10 +1,10 @@
 /** The series about the WAL archives and backups of which this host is in charge. */
 import type { BackupStatus, BackupTask } from '../../model/backups.ts';
 import type { ArchiveReport } from '../../model/report.ts';
-import { restorability } from '../../model/restorable.ts';
+import { restorability, type Restorability } from '../../model/restorable.ts';
 import type { MetricFacts } from './facts.ts';
 import { family, OF_HOST, position, seconds, timestamp, type Series } from './family.ts';
-import { archiversOf, repositoryAt } from '../../contract/repositories.ts';
+import { archiversOf, archivesAt, repositoryAt } from '../../contract/repositories.ts';
 
 const TASKS: BackupTask[] = ['backup', 'test', 'prune', 'look'];
 
@@ -34,6 +34,16 @@ const backupsOf = (facts: MetricFacts): (BackupStatus & Labelled & { archive: Ar
     const { backups, group, repository } = archive;
     return backups ? { ...backups, group, repository, archive } : [];
   });
+
+/** Other hosts may archive the datanodes, so only the status tells of those. */
+function judge(archive: Archive, { groups, status }: MetricFacts): Restorability {
+  const names = groups.find(({ spec }) => spec.name === archive.group)!.spec.sharding?.datanodes;
+  const datanodes = names ? archivesAt(status?.groups ?? [], names, archive.to) : null;
+  return restorability(
+    { archive: { ...archive, lagMs: archive.behindMs }, backups: archive.backups, datanodes },
+    Date.now(),
+  );
+}
 
 export const ARCHIVE_SERIES: Series[] = [
   ...family(archivesOf, OF_GROUP, {
@@ -73,12 +83,16 @@ export const ARCHIVE_SERIES: Series[] = [
     ],
     pgorbit_backup_overdue: ['1 if a scheduled backup is overdue.', ({ overdue }) => overdue],
     pgorbit_backup_restorable: [
-      '1 if a backup can be restored to the present; absent while the repository cannot be read.',
-      (backups) => restorability([backups.archive], backups).restorable,
+      '1 if a backup can be restored to the present; absent while that is not known.',
+      ({ archive }, facts) => judge(archive, facts).restorable,
     ],
     pgorbit_backup_restorable_from_timestamp_seconds: [
-      'The earliest moment that can be restored.',
-      ({ restorableFrom }) => timestamp(restorableFrom),
+      'The beginning of the range in which every moment can be restored.',
+      ({ archive }, facts) => seconds(judge(archive, facts).range?.from),
+    ],
+    pgorbit_backup_restorable_until_timestamp_seconds: [
+      'Its end.',
+      ({ archive }, facts) => seconds(judge(archive, facts).range?.until),
     ],
     pgorbit_test_restore_last_timestamp_seconds: [
       'When the last test restore began.',

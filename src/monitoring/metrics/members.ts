@@ -115,8 +115,9 @@ export const MEMBER_SERIES: Series[] = [
       ({ status }) => (status?.role === 'primary' ? null : status?.lagBytes),
     ],
     pgorbit_member_lag_seconds: [
-      'While it streams: the age of the last replayed commit; 0 if it has replayed all that it received.',
-      ({ report }) => (report.streamingFrom === null ? null : seconds(report.lagMs)),
+      'While it streams: the lag in `pgorbit status`. Without a leading agent, the age of the last replayed commit, or 0 if it has replayed all that it received.',
+      ({ report, status }) =>
+        report.streamingFrom === null ? null : seconds(status?.lagMs ?? report.lagMs),
     ],
     pgorbit_member_commits_total: [
       'Committed transactions, including those that have only read.',

@@ -6,7 +6,7 @@ import type { ProblemCode } from '../../system/event-kinds.ts';
 import type { MetricFacts } from './facts.ts';
 import { renderMetrics, SERIES } from './render.ts';
 import { NO_PROMETHEUS, samplesIn } from './testing/shipped.ts';
-import { failOver, linkSites, World } from './testing/world.ts';
+import { failOver, linkSites, minute, World } from './testing/world.ts';
 
 /** The values of a host by series. The labels that all series of its only member have are left out. */
 async function valuesOf(facts: MetricFacts): Promise<Record<string, number>> {
@@ -27,6 +27,7 @@ function fullWorld(): World {
   linkSites(world, true, 0);
   failOver(world, 5);
   world.spec.sharding = { engine: 'postgres', datanodes: ['main'], coordinators: {} };
+  world.backups.marks = { from: minute(4), until: minute(9), problem: null };
   world.reports.n2.problems = [
     { code: 'x' as ProblemCode, level: 'info', message: '', hint: '', since: '' },
   ];
@@ -56,6 +57,16 @@ describe('a host in touch', () => {
       pgorbit_router_server_connections: 3,
       'pgbouncer_pools_client_active_connections{database="shop",user="app"}': 4,
       'pgbouncer_stats_client_wait_seconds_total{database="shop"}': 0.5,
+    });
+  });
+
+  it('gives the range of the marks of a sharded cluster, also when they have stopped', async () => {
+    const world = fullWorld();
+    world.backups.marks!.problem = 'EACCES';
+    expect(await valuesOf(world.facts('h3'))).toMatchObject({
+      pgorbit_backup_restorable: 0,
+      pgorbit_backup_restorable_from_timestamp_seconds: 240,
+      pgorbit_backup_restorable_until_timestamp_seconds: 540,
     });
   });
 

@@ -1,6 +1,5 @@
 /** A member's state as a mark and in words. Pure. */
 import type { GroupStatus, MemberStatus } from '../../../model/api.ts';
-import type { Live } from '../../../model/live.ts';
 import type { MemberState } from '../../../model/report.ts';
 import { texts } from '../texts.ts';
 import type { Level } from './marks.tsx';
@@ -84,7 +83,15 @@ export function memberLevel(member: MemberStatus): Level {
 export const memberWords = (member: MemberStatus): string => t()[stateOf(member)];
 
 /** How far the member is behind its upstream, in ms; null unless it is known to follow. */
-export function lagOf(live: Live, group: GroupStatus, member: MemberStatus): number | null {
-  if (member.state !== 'streaming' && member.state !== 'catching-up') return null;
-  return live.measures[group.name]?.[member.name]?.lagMs ?? member.lagMs;
+export const lagOf = ({ state, lagMs }: MemberStatus): number | null =>
+  state === 'streaming' || state === 'catching-up' ? lagMs : null;
+
+/** Null if the lag of one of them is not known. */
+export function largestLag(members: readonly MemberStatus[]): number | null {
+  const lags = members.map(lagOf);
+  return lags.every((one) => one !== null) ? Math.max(0, ...lags) : null;
 }
+
+/** The members that replay the primary's WAL, which loggers do not. */
+export const replayersOf = ({ members, primary }: GroupStatus): MemberStatus[] =>
+  members.filter(({ name, role }) => name !== primary && role !== 'logger');

@@ -78,17 +78,15 @@ function Group({ live, group }: OfGroup): JSX.Element {
         </a>
       )}
       {isChosen &&
-        group.members.map((member) => (
-          <Member key={member.name} live={live} group={group} member={member} />
-        ))}
+        group.members.map((member) => <Member key={member.name} group={group} member={member} />)}
     </>
   );
 }
 
-function Member({ live, group, member }: OfMember): JSX.Element {
+function Member({ group, member }: Omit<OfMember, 'live'>): JSX.Element {
   const { view, args } = route.value;
   const level = state.isOld.value ? 'unknown' : memberLevel(member);
-  const lag = lagOf(live, group, member);
+  const lag = lagOf(member);
   return (
     <a
       class="member"

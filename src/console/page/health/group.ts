@@ -3,7 +3,7 @@ import { proxiesOf } from '../../../contract/proxies.ts';
 import type { GroupStatus, MemberStatus } from '../../../model/api.ts';
 import type { ChangeOfPrimary, Live } from '../../../model/live.ts';
 import type { Level } from '../common/marks.tsx';
-import { lagOf, memberLevel, memberWords } from '../common/member.ts';
+import { largestLag, memberLevel, memberWords } from '../common/member.ts';
 import { moment, age, duration, list } from '../format.ts';
 import {
   failedRouters,
@@ -16,7 +16,7 @@ import {
 import { t } from './texts.ts';
 import { becauseOf, reason, type Reason, type ReasonCode } from '../../../model/health.ts';
 import { groupReasons } from '../../../decide/health/compat.ts';
-import { reasonWords } from './reasons.ts';
+import { reasonText, reasonWords } from './reasons.ts';
 import { lockVerdict } from '../views/activity/verdict.ts';
 
 export interface Health {
@@ -29,6 +29,8 @@ export interface Health {
   command?: string;
   /** The agents' own words, which are in English. */
   detail?: string;
+  /** The gist of `detail` in the page's language. */
+  gist?: string;
 }
 
 export type Verdict = Omit<Health, 'kind'>;
@@ -59,7 +61,7 @@ export const START_AGENTS = 'pgorbit agent --background';
 
 /** After a failover, the sentence says for this long why the old primary is away. */
 const RECENT_MS = 600_000;
-/** For this long after a change of the primary, a router's error may be from before it. */
+/** For this long after a change of the primary, a report may be from before it. */
 const REROUTING_MS = 5_000;
 
 type Look = Scene & { group: GroupStatus };
@@ -107,6 +109,7 @@ const RULES: Rules<Look> = {
     look.group.members.every(({ error }) => error === null)
       ? saying(look, 'work', 'group-creating', 'primary-creating')
       : null,
+  promoting,
   down,
   rerouting,
   shut: ({ live, group }) =>
@@ -116,7 +119,7 @@ const RULES: Rules<Look> = {
           head: t().shut,
           text: [t().shutText],
           command: routerLog(live, group),
-          detail: group.reason,
+          ...reported(group),
         }
       : null,
   silent: (look) =>
@@ -162,13 +165,18 @@ export function andServed(live: Live, head: string, groups = live.status.groups)
   return served ? t().both(head, t().goOn) : head;
 }
 
+const reported = (group: GroupStatus): Pick<Health, 'detail' | 'gist'> => ({
+  detail: group.reason,
+  gist: reasonText(group),
+});
+
 function impaired(
   live: Live,
   group: GroupStatus,
   head: string,
   advice: Pick<Health, 'text' | 'command'>,
 ): Verdict {
-  return { level: 'warn', head: andServed(live, head, [group]), detail: group.reason, ...advice };
+  return { level: 'warn', head: andServed(live, head, [group]), ...reported(group), ...advice };
 }
 
 function reads(live: Live, group: GroupStatus): string {
@@ -206,7 +214,21 @@ function primaryChanges({ live, group }: Look): Verdict | null {
       keepsCommits ? t().keeps : t().mayLose,
     ],
     // What holds a long change up is in the reason.
-    ...((waitingMs ?? Infinity) > 10_000 && group.state === 'down' && { detail: group.reason }),
+    ...((waitingMs ?? Infinity) > 10_000 && group.state === 'down' && reported(group)),
+  };
+}
+
+/** The agents record a new primary a moment before it reports that it takes writes. */
+function promoting({ live, group, now }: Look): Verdict | null {
+  const last = live.changes[group.name]?.latest.at(-1);
+  if (last?.term !== group.term || now - Date.parse(last.time) >= REROUTING_MS) return null;
+  const { state, error } = group.members.find(({ name }) => name === group.primary) ?? {};
+  if (state !== 'promoting' || error !== null) return null;
+  const isFailover = last.kind === 'failover';
+  return {
+    level: isFailover ? 'bad' : 'work',
+    head: (isFailover ? t().failover : t().switchover)(last.from, last.to),
+    text: [t().writesWait, reads(live, group)],
   };
 }
 
@@ -235,7 +257,7 @@ function down({ live, group }: Look): Verdict | null {
     head: site?.role === 'standby' ? t().noFollowing : t().noWrites(group.primary),
     ...chosen,
     text: [...cause, reads(live, group), ...chosen.text],
-    detail: group.reason,
+    ...reported(group),
   };
 }
 
@@ -346,8 +368,7 @@ function healthy(live: Live, group: GroupStatus): Verdict {
   const head = t().healthy(group.primary);
   const others = group.members.filter(({ name }) => name !== group.primary);
   if (others.length === 0) return { level: 'ok', head, text: [t().alone] };
-  const lags = others.map((member) => lagOf(live, group, member));
-  const lag = lags.includes(null) ? null : Math.ceil(Math.max(...(lags as number[])));
+  const lag = largestLag(others);
   const [names, many] = [namesOf(others), others.length > 1];
   return {
     level: 'ok',

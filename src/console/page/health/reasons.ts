@@ -1,4 +1,6 @@
 /** The words for the reasons in the status. They are written to follow a group's name. */
+import { groupReasons } from '../../../decide/health/compat.ts';
+import type { GroupStatus } from '../../../model/api.ts';
 import type { Reason, ReasonCode } from '../../../model/health.ts';
 import { language } from '../texts.ts';
 
@@ -19,7 +21,7 @@ const WORDS: Record<ReasonCode, [en: string, zh: string]> = {
   'primary-stopped': ['the primary %s is stopped on request', '主库 %s 已按要求停止'],
   'primary-stalled': ['the primary %s or its storage hangs', '主库 %s 或它的存储卡住了'],
   'writes-refused': ['no client can write on the primary %s', '客户端无法在主库 %s 上写入'],
-  'primary-failed': ['the primary %s does not run', '主库 %s 没有运行'],
+  'primary-failed': ['the primary %s does not accept writes', '主库 %s 不接受写入'],
   'primary-unknown': ['the state of %s is not known', '%s 的状态未知'],
   'no-successor': ['a member cannot take over', '有成员无法接管'],
   'no-quorum': ['too few voters acknowledge the commits of %s', '确认 %s 提交的投票成员不足'],
@@ -123,4 +125,11 @@ export function reasonWords({ code, subject, message }: Reason): string {
   if (!Object.hasOwn(WORDS, code)) return message;
   const [en, zh] = WORDS[code];
   return (language.value === 'zh' ? zh : en).replace('%s', () => subject);
+}
+
+/** What is wrong with a group: the `reason` of the status, or as much of it as has Chinese words. */
+export function reasonText(group: GroupStatus): string {
+  if (language.value !== 'zh') return group.reason;
+  const faults = groupReasons(group).filter(({ severity }) => severity !== 'notice');
+  return [...new Set(faults.map(reasonWords))].join('；');
 }

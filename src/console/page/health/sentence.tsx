@@ -2,6 +2,7 @@ import type { ComponentChildren, JSX } from 'preact';
 import { English, Button, Sentence } from '../common/parts.tsx';
 import { moveTo } from '../connection.ts';
 import { contact } from '../state.ts';
+import { language } from '../texts.ts';
 import type { Health } from './group.ts';
 import { t } from './texts.ts';
 
@@ -12,18 +13,31 @@ export function HealthSentence({
   health: Health;
   children?: ComponentChildren;
 }): JSX.Element {
-  const { level, head, text, command, detail } = health;
+  const { level, head, text, command, detail, gist } = health;
   return (
     <Sentence level={level} head={head} text={text.join(t().space)} command={command}>
       {children}
       <OtherHosts />
-      {detail && !head.startsWith(detail) && (
-        <p class="detail">
-          {t().agentsSay}
-          <English text={detail} />
-        </p>
-      )}
+      {detail && !head.startsWith(detail) && <Detail detail={detail} gist={gist} />}
     </Sentence>
+  );
+}
+
+/** On a page in another language, the agents' English is shown only on request. */
+function Detail({ detail, gist }: { detail: string; gist: string | undefined }): JSX.Element {
+  return language.value === 'en' ? (
+    <p class="detail">
+      {t().agentsSay}
+      <English text={detail} />
+    </p>
+  ) : (
+    <details class="detail">
+      <summary>
+        {t().agentsSay}
+        {gist} <span class="link">{t().original}</span>
+      </summary>
+      <English text={detail} />
+    </details>
   );
 }
 

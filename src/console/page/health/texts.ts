@@ -6,6 +6,7 @@ export const t = texts({
   en: {
     space: ' ',
     agentsSay: 'The agents report: ',
+    original: 'In their own words',
     goOnAt: (host: string) => `Continue on ${host}`,
     sentence: (words: string) => `${words}.`,
     inGroup: (group: string, head: string) => `In ${group}, ${head}`,
@@ -112,6 +113,7 @@ export const t = texts({
   zh: {
     space: '',
     agentsSay: 'agent 报告：',
+    original: '英文原文',
     goOnAt: (host) => `改用 ${host}`,
     sentence: (words) => `${words}。`,
     inGroup: (group, head) => `组 ${group}：${head}`,

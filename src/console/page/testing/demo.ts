@@ -1,10 +1,12 @@
 /** Documents for the tests of the page's pure functions. */
 import type {
+  ArchiveStatus,
   GroupStatus,
   MemberStatus,
   RouterStatus,
   StatusDocument,
 } from '../../../model/api.ts';
+import type { BackupStatus, MarksStatus } from '../../../model/backups.ts';
 import type { ChangeInProgress, ChangeOfPrimary, Live } from '../../../model/live.ts';
 import { language } from '../texts.ts';
 
@@ -120,4 +122,28 @@ export function inBoth<T>(make: () => T): [T, T] {
   } finally {
     language.value = 'en';
   }
+}
+
+/** The groups `gtm` and `dn1`, with a backup at 10:30:00 and marks from 10:30:04 to 10:39:40 UTC. */
+export function demoSharded(
+  marks: Partial<MarksStatus> = {},
+  datanode: Partial<ArchiveStatus> = {},
+): GroupStatus[] {
+  const archive = { to: '/b', state: 'streaming', gap: null, error: null, lagMs: 0 };
+  const range = { from: '2026-11-21T10:30:03.200Z', until: '2026-11-21T10:39:40.000Z' };
+  const backups = {
+    last: {},
+    restorableFrom: '2026-11-21T10:30:00.000Z',
+    marks: { ...range, problem: null, ...marks },
+    errors: [],
+  };
+  return [
+    demoGroup({
+      name: 'gtm',
+      sharding: { datanodes: ['dn1'] },
+      archive: archive as ArchiveStatus,
+      backups: backups as unknown as BackupStatus,
+    }),
+    demoGroup({ name: 'dn1', archive: { ...archive, ...datanode } as ArchiveStatus }),
+  ];
 }

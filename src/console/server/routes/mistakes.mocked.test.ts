@@ -50,7 +50,7 @@ async function ask(
   return { status: reply.status, ...(JSON.parse(reply.body) as object) };
 }
 
-it.each(['group=other', 'group=main&days=2', 'days=1'])(
+it.each(['group=other', 'group=main&days=2', 'days=1', 'group=main&table=%20'])(
   'refuses a search with %s',
   async (query) => {
     expect(await ask('viewer', `mistakes?${query}`)).toMatchObject({ status: 400 });
@@ -84,6 +84,21 @@ it('lets a viewer search and preview, and only an operator bring back and see th
   expect(JSON.stringify(await ask('operator', 'actions/runs'))).toContain('a secret row');
   expect(JSON.stringify(await ask('viewer', 'actions/runs'))).not.toContain('a secret row');
   expect(undo.searchMistakes).toHaveBeenCalledOnce();
+});
+
+it('lists every change of a table that is named, and runs one such search at a time', async () => {
+  const first = Promise.withResolvers<object>();
+  undo.searchMistakes.mockClear().mockReturnValueOnce(first.promise);
+  await ask('viewer', 'mistakes?group=main&table=orders');
+  const { search } = await ask('viewer', 'mistakes?group=main&table=items');
+  expect(undo.searchMistakes).toHaveBeenCalledExactlyOnceWith(
+    expect.anything(),
+    expect.objectContaining({ rows: 1, table: 'orders' }),
+  );
+  first.resolve({ mistakes: [], warnings: [] });
+  await expect
+    .poll(() => ask('viewer', `mistakes?group=main&table=items&search=${String(search)}`))
+    .toMatchObject({ state: 'done', found: { mistakes: [mistake] } });
 });
 
 const UNDO = { kind: 'undo', id: mistake.id };

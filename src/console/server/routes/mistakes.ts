@@ -17,16 +17,18 @@ export const mistakes = route({
   request: z.object({
     group: name,
     days: z.enum(SEARCH_DAYS.map(String)).transform(Number).optional(),
+    table: z.string().trim().min(1).max(200).optional(),
     search: z.string().max(64).optional(),
   }),
-  async handle(context, { group, days = 1, search }): Promise<MistakeSearch> {
+  async handle(context, { group, days = 1, table, search }): Promise<MistakeSearch> {
     const control = controlOf(context);
     // Nothing is kept for a group that does not exist.
     if (!isSearched(group))
       groupAmong((await context.cluster.status({ signal: control.signal })).groups, group);
-    const searches = searchesOf(group, days);
+    const searches = searchesOf(group, days, table);
     if (search !== undefined) return searches.follow(search);
-    const wanted = { group, since: Date.now() - days * DAY_MS, rows: LEAST_ROWS };
+    const least = table === undefined ? { rows: LEAST_ROWS } : { rows: 1, table };
+    const wanted = { group, since: Date.now() - days * DAY_MS, ...least };
     return searches.ask((own) => searchMistakes({ ...control, ...own }, wanted));
   },
 });

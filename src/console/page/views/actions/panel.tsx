@@ -10,6 +10,7 @@ import { Warning, Facts, Note, Button, Command, Failure, Prose } from '../../com
 import { post } from '../../connection.ts';
 import { texts } from '../../texts.ts';
 import { Confirm } from './confirm.tsx';
+import { faultOf } from './faults.ts';
 import { linesOf } from './lines.ts';
 import { Changes } from './merged.tsx';
 import { actionName } from './names.ts';
@@ -106,7 +107,7 @@ export function ActionPanel({ live, request, after }: Props): JSX.Element {
   const [started, setStarted] = useState<Run | null>(null);
   const [sending, setSending] = useState<{ error: ErrorReport | null } | null>(null);
   const isSending = sending?.error === null;
-  const off = whyOff();
+  const off = whyOff() ?? faultOf(wanted);
   const asks = started === null && !isSending && off === null;
   const answer = usePreview(wanted, pinned, asks ? stateOf(live) : null);
   const preview = answer !== null && 'preview' in answer ? answer.preview : null;
@@ -213,7 +214,7 @@ export function ActionPanel({ live, request, after }: Props): JSX.Element {
         </>
       )}
       {sending?.error && <Failure error={sending.error} />}
-      {preview && <Command text={preview.command} />}
+      {preview && faultOf(wanted) === null && <Command text={preview.command} />}
     </div>
   );
 }

@@ -1,7 +1,7 @@
 /** The view that shows how an application connects. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import type { Connection } from '../../../../model/connection.ts';
+import { hostList, type Connection } from '../../../../model/connection.ts';
 import type { ErrorReport } from '../../../../system/errors.ts';
 import { CA_FILE, type RolePassword, type Ways } from '../../../api/connect.ts';
 import { shellCommand } from '../../../api/shell.ts';
@@ -11,6 +11,7 @@ import {
   type ChoiceProps,
   Command,
   Empty,
+  Facts,
   Failure,
   Note,
   Section,
@@ -163,6 +164,19 @@ function Chooser({
   );
 }
 
+function Addresses({ endpoints }: Pick<Ways, 'endpoints'>): JSX.Element {
+  // A coordinator has one port for all of them.
+  const all = endpoints.map(hostList);
+  const distinct = endpoints.filter((_, i) => all.indexOf(all[i]!) === i);
+  return (
+    <Section class="connect-addresses" title={t().addresses}>
+      <Facts
+        rows={distinct.map((one) => [t().endpoints[one.name], <code>{hostList(one)}</code>])}
+      />
+    </Section>
+  );
+}
+
 function Page({ live, group }: ViewProps): JSX.Element {
   const { data, error } = useFetched<Ways>('/api/connect', { group: group.name }, EVERY_MS);
   return (
@@ -171,6 +185,7 @@ function Page({ live, group }: ViewProps): JSX.Element {
       <div class="connect">
         {error && <Failure error={error} />}
         {data && <Chooser ways={data} live={live} />}
+        {data && <Addresses endpoints={data.endpoints} />}
       </div>
     </>
   );

@@ -16,6 +16,7 @@ export const t = texts({
       split: 'split: writes, and reads from replicas',
       pgbouncer: 'pgbouncer: reads and writes through PgBouncer',
     },
+    addresses: 'Addresses',
     example: 'Example',
     driver: 'Driver',
     oneHost:
@@ -46,6 +47,7 @@ export const t = texts({
       split: 'split：读写分离',
       pgbouncer: 'pgbouncer：经 PgBouncer 读写',
     },
+    addresses: '地址',
     example: '示例',
     driver: '驱动',
     oneHost: 'node-postgres 只接受一个地址。请在清单里给这个组加上 `router: true`。',

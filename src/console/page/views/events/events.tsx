@@ -11,9 +11,8 @@ import { events as allEvents, withoutEvents } from '../../state.ts';
 import type { OfGroup, View, ViewProps } from '../view.ts';
 import { EventTable, EveryEvent } from './list.tsx';
 import { changeUnderWay, PhaseBars, RunningPhases } from './phases.tsx';
-import { notableOf, type Story } from './stories.ts';
+import { chiefOf, notableOf, type Story } from './stories.ts';
 import {
-  chiefOf,
   MissingEvents,
   notesOf,
   OriginalMessage,

@@ -2,8 +2,8 @@ import { expect, it } from 'vitest';
 import type { ChangeOfPrimary, Phase } from '../../../../model/live.ts';
 import type { OrbitEvent } from '../../../../system/event.ts';
 import { axisOf } from './axis.ts';
-import { matches, notableOf, storiesOf, type Filter } from './stories.ts';
-import { chineseTitle } from './titles.ts';
+import { chiefOf, matches, notableOf, storiesOf, titledKind, type Filter } from './stories.ts';
+import { chineseTitle, englishTitle } from './titles.ts';
 
 const at = (second: number): string => new Date(second * 1000).toISOString();
 
@@ -121,4 +121,19 @@ it('keeps the wait visible beside a long checkpoint and a late return', () => {
   expect(axis.at(axis.resumed) - axis.at(axis.zero)).toBeGreaterThan(0.25);
   expect(axis.at(9e6)).toBeGreaterThan(1);
   expect(axis.ticks).toEqual([0, 500]);
+});
+
+it('says that data are back only if the undo has said so', () => {
+  const titleOf = (...kinds: string[]): string => {
+    const events = ['operation-begun', ...kinds].map((kind, i) =>
+      event(i, kind, { operation: 'undo-1', member: null }),
+    );
+    const chief = chiefOf(storiesOf(events, [])[0]!);
+    return englishTitle({ ...chief, kind: titledKind(chief) });
+  };
+  expect(titleOf('operation-done', 'undo-copied')).toBe(
+    'A copy of the former rows is ready to merge',
+  );
+  expect(titleOf('undo-complete', 'operation-done')).toBe('Data brought back');
+  expect(titleOf('operation-done')).toBe('Undo ended');
 });

@@ -135,6 +135,13 @@ export function titledKind(event: OrbitEvent): string {
   return isUndo ? event.kind.replace(/^operation-/, 'undo-') : event.kind;
 }
 
+/** The event that says most about an operation: its result, or else its beginning. */
+export const chiefOf = ({ events: all }: Story): OrbitEvent =>
+  all.findLast(({ kind }) => /^(?!operation-done)[a-z]+-(done|failed)$/.test(kind)) ??
+  all.find(({ kind }) => isOfFamily(kind, 'undo')) ??
+  all.find(({ kind }) => kind !== 'operation-begun') ??
+  all[0]!;
+
 const isRoutine = ({ change, events }: Story): boolean =>
   change === null && events.every((one) => /^operation-(begun|done)$/.test(titledKind(one)));
 

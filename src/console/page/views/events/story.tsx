@@ -8,7 +8,7 @@ import { clock, day, duration, list, zone } from '../../format.ts';
 import { link } from '../../route.ts';
 import { events, live, now, withoutEvents } from '../../state.ts';
 import { language } from '../../texts.ts';
-import { levelOf, notableOf, storiesOf, titledKind, type Story } from './stories.ts';
+import { chiefOf, levelOf, notableOf, storiesOf, titledKind, type Story } from './stories.ts';
 import { t } from './texts.ts';
 import { chineseTitle, englishTitle } from './titles.ts';
 import './events.css';
@@ -24,12 +24,6 @@ export function titleOf(event: OrbitEvent): string {
   const titled = { ...event, kind: titledKind(event) };
   return language.value === 'zh' ? chineseTitle(titled) : englishTitle(titled);
 }
-
-/** The event that says most about an operation: its result, or else its beginning. */
-export const chiefOf = ({ events: all }: Story): OrbitEvent =>
-  all.findLast(({ kind }) => /^(?!operation-done)[a-z]+-(done|failed)$/.test(kind)) ??
-  all.find(({ kind }) => kind !== 'operation-begun') ??
-  all[0]!;
 
 export function StoryTitle({ story }: { story: Story }): JSX.Element {
   const { change } = story;

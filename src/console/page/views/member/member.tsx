@@ -114,7 +114,8 @@ function Problems({ member: { problems } }: OfMember): JSX.Element | null {
 }
 
 function Way({ live, group, member: one }: OfMember): JSX.Element | null {
-  const { stream, lagMs } = live.measures[group.name]?.[one.name] ?? {};
+  const { stream } = live.measures[group.name]?.[one.name] ?? {};
+  const { lagMs } = one;
   if (stream == null) return null;
   const stations = stationsOf(one, stream);
   const slowest = Math.max(...stations.map(({ legMs }) => legMs ?? -1));

@@ -10,7 +10,7 @@ import { t } from './texts.ts';
 import type { OfMember } from '../view.ts';
 
 export function sentenceOf(subject: OfMember): { level: Level; head: string; text: string } {
-  const { live, group, member } = subject;
+  const { group, member } = subject;
   const { name, upstream, state } = member;
   const text = dutiesOf(subject).join(t().space);
   const level = memberLevel(member);
@@ -21,7 +21,7 @@ export function sentenceOf(subject: OfMember): { level: Level; head: string; tex
   if (state !== 'streaming' || upstream === null)
     return { level, head: t().inState(name, memberWords(member)), text };
   const follows = t().follows(name, upstream);
-  const lagMs = live.measures[group.name]?.[name]?.lagMs;
+  const { lagMs } = member;
   const lag = lagMs ? delay(lagMs) : member.lagBytes ? bytes(member.lagBytes) : null;
   const otherwise = member.lagBytes === 0 ? t().current(follows) : follows;
   return { level, head: lag === null ? otherwise : t().behind(follows, lag), text };

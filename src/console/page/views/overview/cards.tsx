@@ -102,7 +102,7 @@ export function lagText({ live, group }: OfGroup, member: MemberStatus): string 
   const change = live.changing[group.name];
   if (member.upstream === null || (change?.kind === 'failover' && change.from === member.upstream))
     return null;
-  const ms = lagOf(live, group, member);
+  const ms = lagOf(member);
   return ms !== null ? duration(ms) : member.lagBytes !== null ? bytes(member.lagBytes) : null;
 }
 

@@ -1,4 +1,5 @@
 /** Where the clients of a group connect, and where that leads. Pure. */
+import { byPreference } from '../../../../decide/cluster/routers.ts';
 import type { GroupStatus, MemberStatus, RouterStatus } from '../../../../model/api.ts';
 import type { Live } from '../../../../model/live.ts';
 import type { RouterEndpoint } from '../../../../model/spec.ts';
@@ -85,7 +86,7 @@ export function endpointsOf(
     return routers.map((one) =>
       through([one], {
         title: one.name ?? one.host,
-        address: hostPort(one.host, one.ports.rw),
+        address: hostPort(one.address, one.ports.rw),
         ...write,
       }),
     );
@@ -98,12 +99,18 @@ export function endpointsOf(
   ] as const;
   const own = all.flatMap(([kind, title, way]): Endpoint | [] => {
     if (routers.length === 0) return kind === 'split' ? [] : { title, address: null, ...way };
-    const port = routers[0]!.ports[kind];
-    return port === null ? [] : through(routers, { title, address: `:${port}`, ...way }, kind);
+    const address = addressOf(routers, kind);
+    return address === null ? [] : through(routers, { title, address, ...way }, kind);
   });
   if (pgbouncers === undefined) return own;
-  const address = `:${pgbouncers[0]!.ports.rw}`;
+  const address = addressOf(pgbouncers, 'rw');
   return [through(pgbouncers, { title: 'PgBouncer', address, ...write }), ...own];
+}
+
+/** That of the router which the status names in its `endpoints`. */
+function addressOf(routers: readonly RouterStatus[], kind: RouterEndpoint): string | null {
+  const { address, ports } = byPreference(routers)[0]!;
+  return ports[kind] === null ? null : hostPort(address, ports[kind]);
 }
 
 /** The member that is taking over, once that has been decided. */

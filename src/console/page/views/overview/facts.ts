@@ -1,13 +1,12 @@
 /** The facts below the sentence. Pure. */
-import type { GroupStatus, RepositoryStatus } from '../../../../model/api.ts';
+import type { GroupStatus } from '../../../../model/api.ts';
 import type { Live, Risk } from '../../../../model/live.ts';
-import { restorability } from '../../../../model/restorable.ts';
 import { lagOf, memberWords } from '../../common/member.ts';
-import { ago, bytes, clock, day, duration, list, zone } from '../../format.ts';
+import { ago, bytes, clock, day, duration, list, moment, zone } from '../../format.ts';
 import { groupLink } from '../../route.ts';
 import { changeArgs } from '../events/stories.ts';
 import { t } from './texts.ts';
-import { repositoriesOf } from '../../../../contract/repositories.ts';
+import { backupOwner, placesOf, restorabilityOf } from '../../../../contract/repositories.ts';
 
 export interface Fact {
   label: string;
@@ -84,35 +83,21 @@ function zoneLoss({ zones: outlook }: GroupStatus): Fact | null {
   };
 }
 
-const bestRepository = (group: GroupStatus): RepositoryStatus | undefined =>
-  repositoriesOf(group).find((one) => one.restorable === true) ?? repositoriesOf(group)[0];
-
-function restorable(live: Live, group: GroupStatus, now: number): Fact {
+function restorable({ status: { groups } }: Live, group: GroupStatus, now: number): Fact {
   const fact = { label: t().restorable, href: groupLink(group.name, 'storage') };
-  const archives = neededWith(live, group).map((one) => bestRepository(one)?.archive ?? null);
-  const verdict = restorability(archives, bestRepository(group)?.backups);
-  if (verdict.restorable !== true)
-    return {
-      ...fact,
-      ...{
-        'no-archive': { value: t().noArchive, note: t().noArchiveWhy },
-        'no-backup': { value: t().noBackup, note: t().noBackupWhy },
-        gap: { value: t().notToNow, note: t().gap },
-        'cut-off': { value: t().notToNow },
-        'not-archiving': { value: t().notToNow, note: t().notArchiving },
-        unreadable: { value: t().notKnown, note: t().unread },
-        unread: { value: t().notKnown },
-      }[verdict.why],
-    };
-  const lags = archives.map((one) => one!.lagMs);
-  if (lags.includes(null)) return { ...fact, value: t().notKnown };
-  const lag = Math.max(...(lags as number[]));
-  return {
-    ...fact,
-    // The lag is an upper bound, so it is rounded up.
-    value: lag === 0 ? t().upToNow : t().upTo(ago(Math.ceil(lag / 1000) * 1000)),
-    note: t().from(when(Math.ceil(Date.parse(verdict.from) / 1000) * 1000, now, 's')),
-  };
+  const owner = backupOwner(groups, group);
+  const all = placesOf(owner).map((to) => restorabilityOf(groups, owner, now, to));
+  const { why, range } =
+    all.find((one) => one.restorable === true) ?? restorabilityOf(groups, owner, now);
+  const [value, note] = t().restores[why];
+  if (range?.until == null) return { ...fact, value, ...(note && { note }) };
+  const from = t().from(when(Math.ceil(range.from / 1000) * 1000, now, 's'));
+  const until = moment(range.until);
+  if (why !== 'current') return { ...fact, value: t().onlyUpTo(until), note: note! };
+  if (owner.sharding) return { ...fact, value: t().upTo(until), note: from };
+  // The lag is an upper bound, so it is rounded up.
+  const lag = Math.ceil((now - range.until) / 1000) * 1000;
+  return { ...fact, value: lag === 0 ? t().upToNow : t().upTo(ago(lag)), note: from };
 }
 
 const when = (time: string | number, now: number, precision: 'min' | 's' = 'min'): string =>
@@ -137,7 +122,7 @@ function elsewhere(live: Live, group: GroupStatus): Fact | null {
   }
   const standby = group.members.find(({ role }) => role === 'standby');
   if (standby === undefined) return null;
-  const lag = lagOf(live, group, standby);
+  const lag = lagOf(standby);
   return {
     label: t().standbys,
     value: standby.name,

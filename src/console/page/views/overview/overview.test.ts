@@ -3,7 +3,15 @@ import { describe, expect, it } from 'vitest';
 import type { ArchiveStatus, GroupStatus } from '../../../../model/api.ts';
 import type { BackupStatus } from '../../../../model/backups.ts';
 import type { Live, Risk } from '../../../../model/live.ts';
-import { demoChanging, demoGroup, demoLive, demoMember, demoRouter } from '../../testing/demo.ts';
+import {
+  demoChanging,
+  demoGroup,
+  demoLive,
+  demoMember,
+  demoRouter,
+  demoSharded,
+} from '../../testing/demo.ts';
+import { clock } from '../../format.ts';
 import { endpointsOf } from './endpoints.ts';
 import { factsOf } from './facts.ts';
 import { arrange, route, type Length, type Wire } from './layout.ts';
@@ -58,9 +66,9 @@ describe('the endpoints', () => {
       demoMember(4, { role: 'standby' }),
     ];
     expect(words(demoGroup({ routers, members }))).toEqual([
-      'Write :6432 to n1',
-      'Read :6433 to n2',
-      'Split :6434 to both',
+      'Write 10.0.0.1:6432 to n1',
+      'Read 10.0.0.1:6433 to n2',
+      'Split 10.0.0.1:6434 to both',
     ]);
     expect(words(demoGroup({ members: [demoMember(1)] }))).toEqual([
       'Write null to n1',
@@ -71,8 +79,13 @@ describe('the endpoints', () => {
   it('say whose router is the trouble, and that the primary alone serves', () => {
     const group = demoGroup({ routers: [...routers, demoRouter('h2')], members: [demoMember(1)] });
     expect(words(group, demoLive([group], {}, ['h2'])).at(-1)).toBe(
-      'Split :6434 to n1; no news of the router on h2',
+      'Split 10.0.0.1:6434 to n1; no news of the router on h2',
     );
+  });
+
+  it('have the address of a router that accepts clients', () => {
+    const both = [demoRouter('h1', null), { ...demoRouter('h2'), address: '::2' }];
+    expect(words(demoGroup({ routers: both }))[0]).toMatch(/^Write \[::2\]:6432 /);
   });
 
   it('name the successor only when it has been chosen', () => {
@@ -81,8 +94,8 @@ describe('the endpoints', () => {
         changing: { main: demoChanging({ phase: { name, ms: 0 } }) },
       })[0];
     expect([during('elect'), during('replay')]).toEqual([
-      'Write :6432 writes wait',
-      'Write :6432 waiting for n2',
+      'Write 10.0.0.1:6432 writes wait',
+      'Write 10.0.0.1:6432 waiting for n2',
     ]);
   });
 
@@ -96,7 +109,7 @@ describe('the endpoints', () => {
       demoGroup(),
     ];
     expect(endpointsOf(demoLive(groups), groups[1]!)).toMatchObject([
-      { title: 'co1', writer: { name: 'n1' } },
+      { title: 'co1', address: '10.0.0.1:6432', writer: { name: 'n1' } },
       { title: 'co2', writer: null, trouble: 'bad' },
     ]);
   });
@@ -174,6 +187,21 @@ describe('the facts', () => {
     expect([of(), of('look')]).toEqual(['not possible', 'not known']);
   });
 
+  it('give the range of the marks for each group of a sharded cluster', () => {
+    const [from, until] = ['10:30:04', '10:39:40'].map((time) => clock(`2026-11-21T${time}Z`));
+    const of = (groups: GroupStatus[], now = '10:40:00'): string[] =>
+      groups.map((group) => {
+        const all = factsOf(demoLive(groups), group, Date.parse(`2026-11-21T${now}Z`));
+        return `${all[1]!.value}; ${all[1]!.note}`;
+      });
+    const twice = (pattern: string): unknown[] => Array(2).fill(expect.stringMatching(pattern));
+    expect(of(demoSharded())).toEqual(twice(`^until .*${until} .*; from .*${from} `));
+    expect(of(demoSharded({ problem: 'EACCES' }))).toEqual(
+      twice(`^only until .*${until} .*; no further moment can be marked$`),
+    );
+    expect(of(demoSharded(), '10:50:00')).toEqual(twice('^only until .*; an archive is behind$'));
+  });
+
   it('promise no restore that the archive does not allow', () => {
     const of = (more: Partial<ArchiveStatus>): unknown => {
       const archive = { gap: null, error: null, lagMs: 800, ...more } as ArchiveStatus;
@@ -181,7 +209,9 @@ describe('the facts', () => {
       return fact(1, demoLive([demoGroup({ archive, backups })]))[0];
     };
     expect(of({})).toBe('until 1 s ago');
-    expect(of({ error: { code: 'volume-full', message: '' } })).toBe('not to the present');
+    const error = { code: 'volume-full', message: '' } as const;
+    expect(of({ error })).toMatch(/^only until /);
+    expect(of({ error, lagMs: null })).toBe('not to the present');
     expect(of({ lagMs: null })).toBe('not known');
     expect(of({ gap: { timeline: 1, from: '0/1', to: '0/2' } })).toBe('not to the present');
     expect(fact(1, demoLive())).toEqual(['not set up', 'the manifest names no archive']);

@@ -42,7 +42,15 @@ function Overview({ live, group }: ViewProps): JSX.Element {
           class={old}
           title={several ? t().pictureOf(group.name) : t().picture}
           note={<Votes live={live} group={group} />}
-          end={oldForMs.value > 0 && <b class="small">{t().asOf(ago(oldForMs.value))}</b>}
+          end={
+            oldForMs.value > 0 ? (
+              <b class="small">{t().asOf(ago(oldForMs.value))}</b>
+            ) : (
+              <a class="link small" href={groupLink(group.name, 'connect')}>
+                {t().connect}
+              </a>
+            )
+          }
         >
           <Picture live={live} group={group} />
           {several && facts}

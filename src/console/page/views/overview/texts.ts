@@ -1,3 +1,4 @@
+import type { Restorability } from '../../../../model/restorable.ts';
 import { RISK_TEXTS } from '../../../../model/zones.ts';
 import { texts } from '../../texts.ts';
 
@@ -31,14 +32,21 @@ export const t = texts({
     upToNow: 'until now',
     upTo: (ago: string) => `until ${ago}`,
     from: (date: string) => `from ${date}`,
-    noArchive: 'not set up',
-    noArchiveWhy: 'the manifest names no archive',
-    noBackup: 'not possible',
-    noBackupWhy: 'there is no backup',
-    notToNow: 'not to the present',
-    gap: 'the archive has a gap',
-    notArchiving: 'WAL is not being archived',
-    unread: 'the repository can’t be used',
+    onlyUpTo: (time: string) => `only until ${time}`,
+    // The value is shown if the end of the range is not known.
+    restores: {
+      current: ['not known'],
+      behind: ['not known', 'an archive is behind'],
+      'not-archiving': ['not to the present', 'WAL is not being archived'],
+      'not-marking': ['not to the present', 'no further moment can be marked'],
+      'no-archive': ['not set up', 'the manifest names no archive'],
+      'no-backup': ['not possible', 'there is no backup'],
+      gap: ['not to the present', 'the archive has a gap'],
+      'cut-off': ['not to the present'],
+      unreadable: ['not known', 'the repository can’t be used'],
+      unread: ['not known'],
+      unconfirmed: ['not known', 'the first marks are not archived yet'],
+    } as Record<Restorability['why'], [value: string, note?: string]>,
     notKnown: 'not known',
 
     secondSite: 'Second site',
@@ -68,6 +76,7 @@ export const t = texts({
 
     picture: 'Who does what',
     pictureOf: (group: string) => `Who does what in ${group}`,
+    connect: 'How to connect',
     voters: 'Voters',
     doesNotCount: 'does not count now',
     quorum: (needed: number, all: number) => `${needed} of ${all} votes make a commit`,
@@ -154,14 +163,20 @@ export const t = texts({
     upToNow: '可恢复到此刻',
     upTo: (ago) => `可恢复到 ${ago}`,
     from: (date) => `最早：${date}`,
-    noArchive: '未配置',
-    noArchiveWhy: '清单中没有配置归档',
-    noBackup: '暂时不能恢复',
-    noBackupWhy: '还没有备份',
-    notToNow: '恢复不到此刻',
-    gap: '归档有缺口',
-    notArchiving: 'WAL 当前未在归档',
-    unread: '无法访问备份仓库',
+    onlyUpTo: (time) => `只能恢复到 ${time}`,
+    restores: {
+      current: ['未知'],
+      behind: ['未知', '有归档落后'],
+      'not-archiving': ['恢复不到此刻', 'WAL 当前未在归档'],
+      'not-marking': ['恢复不到此刻', '无法继续记录标记'],
+      'no-archive': ['未配置', '清单中没有配置归档'],
+      'no-backup': ['暂时不能恢复', '还没有备份'],
+      gap: ['恢复不到此刻', '归档有缺口'],
+      'cut-off': ['恢复不到此刻'],
+      unreadable: ['未知', '无法访问备份仓库'],
+      unread: ['未知'],
+      unconfirmed: ['未知', '最初的标记尚未归档'],
+    },
     notKnown: '未知',
 
     secondSite: '第二站点',
@@ -191,6 +206,7 @@ export const t = texts({
 
     picture: '拓扑',
     pictureOf: (group) => `${group} 的拓扑`,
+    connect: '如何连接',
     voters: '投票成员',
     doesNotCount: '目前不计票',
     quorum: (needed, all) => `提交需要 ${all} 票中的 ${needed} 票`,

@@ -1,11 +1,15 @@
 /** The picture of a sharded cluster: coordinators and the gtm above, the datanodes below. */
 import type { ComponentChildren, JSX } from 'preact';
 import { proxiesOf } from '../../../../contract/proxies.ts';
-import type { GroupStatus } from '../../../../model/api.ts';
+import type { GroupStatus, StatusDocument } from '../../../../model/api.ts';
 import { shareOf, type Datanode, type Shards } from '../../../api/shards.ts';
 import { RoleMark, roleName, StateMark, type Level } from '../../common/marks.tsx';
 import { Bar } from '../../common/parts.tsx';
 import { bytes, count, DASH, duration, percent } from '../../format.ts';
+import { largestLag, replayersOf } from '../../common/member.ts';
+import { routerState } from '../../health/clients.ts';
+import { reasonText } from '../../health/reasons.ts';
+import { hostPort } from '../../../../system/host-port.ts';
 import { groupLink } from '../../route.ts';
 import { t } from './texts.ts';
 import { silentHosts } from '../../state.ts';
@@ -69,41 +73,37 @@ function Card({ role, name, level, group, figures, trouble, children }: CardProp
 }
 
 interface NodesProps {
-  groups: readonly GroupStatus[];
+  status: StatusDocument;
   gtm: GroupStatus;
   shards: Shards | null;
 }
 
-export function Nodes({ groups, gtm, shards }: NodesProps): JSX.Element {
+export function Nodes({ status, gtm, shards }: NodesProps): JSX.Element {
   const names = gtm.sharding?.datanodes ?? [];
   const known = shards?.gtmError === null ? shards : null;
   const isWhole = shards?.datanodes.every(({ error }) => error === null);
   return (
     <>
       <ul class="nodes">
-        {proxiesOf(gtm).map(({ label, host, address, ports, pid, error }) => {
+        {proxiesOf(gtm).map((router) => {
+          const { label, host, address, ports, error } = router;
           const own = shards?.coordinators.find((one) => one.name === label);
           const rate = own?.statementsPerSecond;
+          const state = silentHosts.value.includes(host)
+            ? 'unknown'
+            : routerState({ status }, gtm, router);
           return (
             <Card
               role="coordinator"
               name={label}
-              level={
-                silentHosts.value.includes(host)
-                  ? 'unknown'
-                  : pid === null || error !== null
-                    ? 'bad'
-                    : own?.error
-                      ? 'unknown'
-                      : 'ok'
-              }
+              level={state === 'down' ? 'bad' : state === 'up' && !own?.error ? 'ok' : 'unknown'}
               trouble={error?.message ?? own?.error}
               figures={[
                 [t().statements, rate == null ? DASH : `${count(rate)}/s`],
                 [t().clients, count(own?.clients)],
               ]}
             >
-              <code class="quiet">{`${address}:${ports.rw ?? DASH}`}</code>
+              <code class="quiet">{hostPort(address, ports.rw)}</code>
             </Card>
           );
         })}
@@ -112,7 +112,7 @@ export function Nodes({ groups, gtm, shards }: NodesProps): JSX.Element {
           name={gtm.name}
           group={gtm}
           level={levelOf(gtm, shards?.gtmError)}
-          trouble={gtm.reason || shards?.gtmError}
+          trouble={reasonText(gtm) || shards?.gtmError}
           figures={[
             [t().tableCount, count(known?.counts.all)],
             [t().replicatedCount, count(known?.counts.replicated)],
@@ -124,7 +124,7 @@ export function Nodes({ groups, gtm, shards }: NodesProps): JSX.Element {
         {names.map((name) => (
           <DatanodeCard
             name={name}
-            group={groups.find((one) => one.name === name)}
+            group={status.groups.find((one) => one.name === name)}
             all={shards?.datanodes ?? []}
           />
         ))}
@@ -146,16 +146,13 @@ function DatanodeCard({
   all: readonly Datanode[];
 }): JSX.Element {
   const own = all.find((one) => one.name === name);
-  const copies = group?.members.filter((one) => one.name !== group.primary) ?? [];
-  const lag = copies.some(({ lagMs }) => lagMs === null)
-    ? null
-    : Math.max(...copies.map(({ lagMs }) => lagMs!));
+  const copies = group ? replayersOf(group) : [];
   const figures: [string, string][] = [
     [t().touched, count(own?.load)],
     [t().size, bytes(own?.bytes)],
     [t().sessions, count(own?.sessions)],
   ];
-  if (copies.length > 0) figures.push([t().lag, duration(lag)]);
+  if (copies.length > 0) figures.push([t().lag, duration(largestLag(copies))]);
   if (own?.shards != null) figures.push([t().shards, count(own.shards)]);
   return (
     <Card
@@ -163,7 +160,7 @@ function DatanodeCard({
       name={name}
       group={group}
       level={levelOf(group, own?.error)}
-      trouble={group?.reason || own?.error}
+      trouble={(group && reasonText(group)) || own?.error}
       figures={figures}
     >
       {(['rows', 'load'] as const).map((of) => {

@@ -72,7 +72,7 @@ function Sharded({ live: { status }, group: gtm, args: [database] }: ViewProps):
             )
           }
         >
-          <Nodes groups={status.groups} gtm={gtm} shards={shown} />
+          <Nodes status={status} gtm={gtm} shards={shown} />
         </Section>
         {shown !== null && shown.inDoubt.count > 0 && <Doubts oldest={shown.inDoubt.oldest} />}
         {shown?.gtmError === null && (

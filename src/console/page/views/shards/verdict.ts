@@ -8,6 +8,7 @@ import type { Level } from '../../common/marks.tsx';
 import { age, list, percent } from '../../format.ts';
 import { t } from './texts.ts';
 import { failedRouters } from '../../health/clients.ts';
+import { reasonText } from '../../health/reasons.ts';
 
 export interface Verdict {
   level: Level;
@@ -30,22 +31,22 @@ export function verdictOf(
   );
   const down = groups.filter(({ state }) => state === 'down');
   if (down.length > 0) {
-    const text = `${down.includes(gtm) ? t().gtmDownText : t().downText} ${down[0]!.reason}`;
+    const text = `${down.includes(gtm) ? t().gtmDownText : t().downText} ${reasonText(down[0]!)}`;
     return { level: 'bad', head: t().down(list(down.map(({ name }) => name)), down.length), text };
   }
   const unheard = proxiesOf(gtm).filter(({ host }) => isUnheard(status, host));
   const closed = failedRouters({ status }, gtm);
   if (closed.length > 0)
     return {
-      level: closed.length === gtm.routers.length ? 'bad' : 'warn',
+      level: closed.length === proxiesOf(gtm).length ? 'bad' : 'warn',
       head: t().noCoordinator(list(closed.map(({ label }) => label))),
-      text: closed[0]!.error?.message ?? gtm.reason,
+      text: closed[0]!.error?.message ?? reasonText(gtm),
     };
   if (unheard.length > 0)
     return {
       level: 'unknown',
       head: t().unheard(list(unheard.map(({ label }) => label))),
-      text: gtm.reason,
+      text: reasonText(gtm),
     };
   if (shards === null) return { level: 'work', head: t().asking };
   if (shards === 'failed') return { level: 'unknown', head: t().unknown };
@@ -73,7 +74,7 @@ export function verdictOf(
     return { level: 'work', head: t().draining, text: status.change.step };
   const degraded = groups.find(({ state }) => state === 'degraded');
   if (degraded !== undefined)
-    return { level: 'warn', head: t().degraded(degraded.name), text: degraded.reason };
+    return { level: 'warn', head: t().degraded(degraded.name), text: reasonText(degraded) };
   return balanceOf(status.cluster, gtm.name, shards);
 }
 

@@ -41,10 +41,13 @@ export function NoArchive({ group }: { group: string }): JSX.Element {
 
 /** @param props.spans null if the repository does not tell of gaps */
 export function Archive({
+  of,
   archive,
   spans,
   backups,
 }: {
+  /** The group, in a sharded cluster. */
+  of: string | undefined;
   archive: ArchiveStatus;
   spans: readonly Span[] | null;
   /** For a repository whose backups the page does not list. */
@@ -58,10 +61,13 @@ export function Archive({
   ];
   const condition =
     state === 'streaming'
-      ? marked('ok', t().streams(host ?? DASH, source ?? DASH))
+      ? marked(error === null ? 'ok' : 'warn', t().streams(host ?? DASH, source ?? DASH))
       : marked(state === 'starting' ? 'work' : 'warn', t().states[state] ?? state);
   return (
-    <Section title={t().archive} note={<code>{archive.to}</code>}>
+    <Section
+      title={of === undefined ? t().archive : t().archiveOf(of)}
+      note={<code>{archive.to}</code>}
+    >
       {error && <Failure error={error} />}
       {backups?.errors.map((one) => (
         <Failure key={one.task} error={one.error} />

@@ -109,14 +109,15 @@ function Row({
 
 export function MistakeList(props: Marking & { group: string; searching: Searching }): JSX.Element {
   const { group, searching, mistakes, picked, onPick } = props;
-  const { state, detail, error, found, days } = searching;
+  const { state, detail, error, found, days, table } = searching;
+  const [typed, setTyped] = useState('');
   const [showsAll, showAll] = useState(false);
   const list = useRef<HTMLUListElement>(null);
   useEffect(() => void (picked && list.current?.focus()), [picked]);
   const shown = picked ?? (showsAll ? mistakes : mistakes.slice(0, FIRST_MISTAKES));
   const again = (wanted: number): void => {
     onPick(null);
-    searching.again(wanted);
+    searching.again({ days: wanted, table: typed.trim() || undefined });
   };
   const widen = (): void => {
     onPick(null);
@@ -127,7 +128,7 @@ export function MistakeList(props: Marking & { group: string; searching: Searchi
     <Section
       class="mistakes"
       title={t().mistakes}
-      note={t().mistakesText(count(LEAST_ROWS))}
+      note={table === undefined ? t().mistakesText(count(LEAST_ROWS)) : t().ofTable(table)}
       end={
         <div class="row">
           <Choice
@@ -140,6 +141,28 @@ export function MistakeList(props: Marking & { group: string; searching: Searchi
         </div>
       }
     >
+      <form
+        class="row of-table"
+        onSubmit={(event) => {
+          event.preventDefault();
+          again(days);
+        }}
+      >
+        <label class="row">
+          <span class="quiet">{t().table}</span>
+          <input
+            size={20}
+            maxLength={200}
+            autocomplete="off"
+            autocapitalize="none"
+            spellcheck={false}
+            value={typed}
+            onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+          />
+        </label>
+        <Button type="submit" text={t().find} />
+        <span class="small quiet">{t().tableText}</span>
+      </form>
       <p class="quiet">
         <span role="status">
           {found && t().found(mistakes.length, moment(found.since), moment(found.until))}{' '}

@@ -63,6 +63,7 @@ export function Restore({
 }: RestoreProps): JSX.Element {
   const { window, isSharded, group } = backups;
   const { at } = chosen;
+  const onlyEnds = isSharded && spans.length === 0;
   const [typed, setTyped] = useState<string | null>(null);
   const id = useId();
   const whole = wholeAxis(window.backups, spans, at, now);
@@ -87,10 +88,10 @@ export function Restore({
     if (!Number.isFinite(steps)) {
       const { before, after } = planAt(window.backups, spans, steps) as Refusal;
       choose(before ?? after ?? at);
-    } else if (isSharded) choose(ends[ends.indexOf(at) + steps] ?? at);
+    } else if (onlyEnds) choose(ends[ends.indexOf(at) + steps] ?? at);
     else choose(at + steps * sizeMs, keepsBar);
   };
-  // Nothing before the first backup can be restored, nor the time between those of a sharded cluster.
+  // Nothing before the first backup can be restored, nor a time that has no marks in a sharded cluster.
   const before = { from: 0, to: spans[0]?.from ?? now, obstacle: 'pruned' } as const;
   const shown = {
     ranges: [before, ...rangesOf(spans)],
@@ -105,16 +106,16 @@ export function Restore({
     <Section
       class="restore"
       title={t().restore}
-      note={(isSharded ? t().onlyBackups : t().howToChoose)(zone(at))}
+      note={(onlyEnds ? t().onlyBackups : t().howToChoose)(zone(at))}
     >
       <TimeBar
         {...shown}
         kind="days"
         axis={whole}
-        onPoint={(ms) => choose(isSharded ? snap(ms) : ms)}
+        onPoint={(ms) => choose(onlyEnds ? snap(ms) : ms)}
         onStep={(steps, isLarge) => step(steps, daysStep[Number(isLarge)]! * MINUTE, false)}
       />
-      {!isSharded && (
+      {!onlyEnds && (
         <>
           <Lens whole={whole} close={close} />
           <TimeBar
@@ -131,12 +132,12 @@ export function Restore({
       <ul class="time-key row small quiet">
         {keyItem('backup full', t().fullBackup)}
         {keyItem('backup incremental', t().kinds['incremental'])}
-        {!isSharded && keyItem('can', t().can)}
+        {!onlyEnds && keyItem('can', t().can)}
         {keyItem('cannot', t().cannot)}
         {changes.length > 0 && keyItem('new-primary', t().newPrimary)}
         {marking.mistakes.length > 0 && keyItem('mistake', t().mistake)}
       </ul>
-      {!isSharded && (
+      {!onlyEnds && (
         <div class="row moment">
           <label for={id} class="quiet">
             {t().moment}
@@ -168,7 +169,14 @@ export function Restore({
         />
       ) : plan.to === 'nothing' ? (
         <>
-          <Refused id={`${id}-says`} text={t().refused[plan.reason] ?? t().cannot} />
+          <Refused
+            id={`${id}-says`}
+            text={
+              isSharded && plan.reason !== 'early'
+                ? t().unmarked
+                : (t().refused[plan.reason] ?? t().cannot)
+            }
+          />
           <p class="row nearest">
             {(plan.before ?? plan.after) !== null && <span class="quiet">{t().nearest}</span>}
             {[plan.before, plan.after].map(
@@ -195,10 +203,12 @@ function Plan({ id, backups, way }: { id: string; backups: Backups; way: Way }):
   const { at, backup } = way;
   const { test } = backups.window;
   const commands = commandsFor(backups, way);
+  // How much WAL lies before a mark is not known.
+  const isMark = backups.isSharded && way.to === 'moment';
   const takes = estimateMs(way, test);
   const branch = (): void =>
     openAction({ kind: 'branch-create', group: backups.group, at: new Date(at).toISOString() });
-  const says = way.to === 'moment' ? t().makes : t().makesEnd;
+  const says = isMark ? t().makesMark : way.to === 'moment' ? t().makes : t().makesEnd;
   return (
     <>
       <div class="plan">
@@ -206,12 +216,15 @@ function Plan({ id, backups, way }: { id: string; backups: Backups; way: Way }):
           <p id={id}>
             {says(commands.name, exactly(at), backups.cluster)} {way.abandoned && t().abandoned}
           </p>
-          {mayOperate() && way.to === 'moment' && backups.window.damaged.length === 0 && (
-            <>
-              <Button class="button main" onClick={branch} text={t().branch} />
-              <p class="small quiet run-on">{t().branchText}</p>
-            </>
-          )}
+          {mayOperate() &&
+            way.to === 'moment' &&
+            !isMark &&
+            backups.window.damaged.length === 0 && (
+              <>
+                <Button class="button main" onClick={branch} text={t().branch} />
+                <p class="small quiet run-on">{t().branchText}</p>
+              </>
+            )}
         </div>
         <dl class="facts">
           <dt>{t().builtFrom}</dt>
@@ -221,15 +234,23 @@ function Plan({ id, backups, way }: { id: string; backups: Backups; way: Way }):
           {way.to === 'moment' && (
             <>
               <dt>{t().wal}</dt>
-              <dd>{t().walOf(duration(at - backup.stoppedAt), bytes(way.walBytes))}</dd>
+              <dd>
+                {isMark
+                  ? duration(at - backup.stoppedAt)
+                  : t().walOf(duration(at - backup.stoppedAt), bytes(way.walBytes))}
+              </dd>
             </>
           )}
-          <dt>{t().takes}</dt>
-          <dd>
-            {takes === null
-              ? t().unmeasured
-              : t().byTest(duration(Math.ceil(takes / 1000) * 1000), date(test!.startedAt))}
-          </dd>
+          {!isMark && (
+            <>
+              <dt>{t().takes}</dt>
+              <dd>
+                {takes === null
+                  ? t().unmeasured
+                  : t().byTest(duration(Math.ceil(takes / 1000) * 1000), date(test!.startedAt))}
+              </dd>
+            </>
+          )}
           <dt>{t().needs}</dt>
           <dd>{t().free(bytes(estimateRoom(way)))}</dd>
         </dl>

@@ -1,7 +1,7 @@
 /** Storage and backups: what can be restored, the archive, and the volumes. */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { planAt, spansOf, type Backups, type Refusal } from '../../../api/storage.ts';
+import { markedSpans, planAt, spansOf, type Backups, type Refusal } from '../../../api/storage.ts';
 import { Empty, Failure, Prose, Section, Sentence } from '../../common/parts.tsx';
 import { useFetched } from '../../common/use-fetched.ts';
 import { useSettled } from '../../common/use-settled.ts';
@@ -17,7 +17,12 @@ import { useMistakes } from './use-mistakes.ts';
 import { verdictOf } from './verdict.ts';
 import { Images } from './images.tsx';
 import { Volume } from './volume.tsx';
-import { repositoriesOf } from '../../../../contract/repositories.ts';
+import {
+  archivesOf,
+  backupOwner,
+  repositoriesOf,
+  restorabilityOf,
+} from '../../../../contract/repositories.ts';
 
 const EVERY_MS = 30_000;
 /** For a while after news, because the server shares its answers for 5 s. */
@@ -27,9 +32,7 @@ export const storage: View = {
   title: () => t().title,
   tab: () => t().tab,
   Page({ live, group, args }) {
-    // A datanode is backed up with its gtm.
-    const owner =
-      live.status.groups.find(({ sharding }) => sharding?.datanodes.includes(group.name)) ?? group;
+    const owner = backupOwner(live.status.groups, group);
     return <Storage key={owner.name} live={live} group={owner} args={args} />;
   },
 };
@@ -63,9 +66,15 @@ function Storage({ live, group }: ViewProps): JSX.Element {
     archive.gap === null &&
     archive.host === backups?.host &&
     !isOld.value;
-  const lagMs = isArchiving ? archive.lagMs : null;
+  const { range } = restorabilityOf(groups, group, now);
   // The lag itself is up to a second old.
-  const spans = backups ? spansOf(backups.window, lagMs === null ? null : now - lagMs - 1000) : [];
+  const archivedTo = isArchiving && range?.until != null ? range.until - 1000 : null;
+  const spans =
+    backups === null
+      ? []
+      : backups.isSharded
+        ? markedSpans(backups.window, range, now)
+        : spansOf(backups.window, archivedTo);
   const [chosen, choose] = useState<Chosen | null>(null);
   const latest = backups && (planAt(backups.window.backups, spans, Infinity) as Refusal).before;
   useEffect(() => {
@@ -87,18 +96,21 @@ function Storage({ live, group }: ViewProps): JSX.Element {
     },
   };
   const verdict = verdictOf({
+    status: live.status,
     group,
-    lagMs,
-    volumes,
     spans,
     now,
     backups: answer.error ? 'failed' : backups,
   });
+  const problem = listed?.backups?.marks?.problem;
+  const datanodes = groups.filter(({ name }) => group.sharding?.datanodes.includes(name));
+  const named = group.sharding && group.name;
   const members = groups.flatMap((one) => one.members);
   return (
     <div class="storage">
       <Sentence {...verdict} />
       {answer.error && <Failure error={answer.error} />}
+      {problem != null && <Failure error={{ message: problem }} />}
       <div class={answer.error ? 'old' : ''}>
         {backups && chosen && backups.window.backups.length > 0 && (
           <Restore
@@ -127,11 +139,31 @@ function Storage({ live, group }: ViewProps): JSX.Element {
       {archive === null ? (
         <NoArchive group={group.name} />
       ) : (
-        <Archive archive={archive} spans={backups && !backups.isSharded ? spans : null} />
+        <Archive
+          of={named}
+          archive={archive}
+          spans={backups && !backups.isSharded ? spans : null}
+        />
       )}
       {unlisted.map((one) => (
-        <Archive key={one.archive.to} archive={one.archive} spans={null} backups={one.backups} />
+        <Archive
+          key={one.archive.to}
+          of={named}
+          archive={one.archive}
+          spans={null}
+          backups={one.backups}
+        />
       ))}
+      {datanodes.flatMap((datanode) =>
+        archivesOf(datanode).map((one) => (
+          <Archive
+            key={`${datanode.name} ${one.to}`}
+            of={datanode.name}
+            archive={one}
+            spans={null}
+          />
+        )),
+      )}
       {volumes.map((volume) => {
         const Shown = volume.images === undefined ? Volume : Images;
         return <Shown key={volume.name} volume={volume} members={members} />;

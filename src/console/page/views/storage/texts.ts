@@ -14,7 +14,6 @@ export const t = texts({
     noBackup: 'There is no backup yet',
     firstRuns: 'The first backup is being taken',
     noBackupText: 'Archived WAL can be restored only on top of a backup.',
-    onlyEnds: 'Only the moments at which backups ended can be restored',
     since: (time: string, gaps: number) =>
       `Every moment since ${time} can be restored${gaps === 0 ? '' : `, but for ${gaps === 1 ? 'one gap' : `${gaps} gaps`}`}`,
     until: (time: string) => `Nothing after ${time} can be restored`,
@@ -22,6 +21,12 @@ export const t = texts({
       n === 1
         ? `One backup can be restored, from ${time}`
         : `${n} backups can be restored, the newest from ${time}`,
+    between: (from: string, until: string) =>
+      `The cluster can be restored from ${from} to ${until}`,
+    notMarking: 'No further moment can be marked',
+    isBehind: 'An archive is behind',
+    unconfirmed: 'The archives have yet to confirm the first marks',
+    unread: 'It is not known yet what can be restored',
     noneSound: 'No backup can be restored',
     cutOff: 'No backup can be restored to the present',
     wouldLose: (span: string) => `If everything were lost now, the last ${span} would be missing.`,
@@ -40,7 +45,7 @@ export const t = texts({
     howToChoose: (zone: string) =>
       `Click or drag on a bar, or use the arrow keys. Times are ${zone}.`,
     onlyBackups: (zone: string) =>
-      `For a sharded cluster, only the backups are shown here; pgorbit restore --at also takes a time. Times are ${zone}.`,
+      `Without archived marks, only the moments of the backups are offered. Times are ${zone}.`,
     days: 'Moment among all backups',
     minutes: 'Moment within 40 minutes',
     commits: (top: string) => `Writing commits per second, up to ${top}`,
@@ -56,6 +61,9 @@ export const t = texts({
     notAMoment: (example: string) => `This is not a time. Write it as ${example}.`,
     makes: (name: string, time: string, cluster: string) =>
       `The command below makes a new cluster ${name} with everything that was committed until ${time}, and nothing later. ${cluster} goes on untouched.`,
+    makesMark: (name: string, time: string, cluster: string) =>
+      `The command below makes a new cluster ${name} as of the last mark until ${time}, which may lack the commits of a few seconds. ${cluster} goes on untouched.`,
+    unmarked: 'The archived marks do not cover this time.',
     makesEnd: (name: string, time: string, cluster: string) =>
       `The command below makes a new cluster ${name} from the backup that ended at ${time}. ${cluster} goes on untouched.`,
     abandoned: 'This is what the cluster had then, before a restore in place took it back.',
@@ -92,19 +100,24 @@ export const t = texts({
     mistakesText: (rows: string) =>
       `DROP, TRUNCATE, changes of types, and DELETE or UPDATE of ${rows} rows or more`,
     several: (n: number, newest: string) => `${n} transactions. The newest: ${newest}`,
+    table: 'Table',
+    find: 'Find',
+    tableText: 'Name a table to find smaller changes too.',
+    ofTable: (table: string) => `All that has destroyed or changed rows of ${table}`,
     searchBack: 'How far back to search',
     lastDays: (n: number) => plural(n, 'day'),
     searchAgain: 'Search again',
     searching: 'Searching the WAL…',
     found: (n: number, from: string, to: string) => `${n || 'None'} found from ${from} to ${to}.`,
     omitted: (n: string) =>
-      `The list leaves out the oldest ${n}. \`pgorbit undo ls --table NAME\` lists those of one table.`,
+      `The list leaves out the oldest ${n}. Name a table to see only its own.`,
     bringBack: 'Bring back…',
     merge: 'Merge…',
     mergeOf: (ids: string) => `the merge of ${ids}`,
     undone: { unmerged: 'not merged yet', partly: 'partly undone', fully: 'undone' },
 
     archive: 'Archive',
+    archiveOf: (group: string) => `Archive of ${group}`,
     addArchive:
       'Add these lines to the group in the manifest and run `pgorbit up`. The cluster then archives its WAL and takes backups. All hosts should reach the folder. Backups that were taken with `--repo` are not shown here.',
     state: 'State',
@@ -208,11 +221,15 @@ export const t = texts({
     noBackup: '还没有备份',
     firstRuns: '正在进行第一次备份',
     noBackupText: '归档的 WAL 要有备份作基础才能恢复。',
-    onlyEnds: '只能恢复到各次备份结束的时刻',
     since: (time, gaps) =>
       `${time} 以来的任意时刻都可以恢复${gaps === 0 ? '' : `，${gaps} 处缺口除外`}`,
     until: (time) => `${time} 之后的数据无法恢复`,
     sharded: (n, time) => `有 ${n} 个备份可以恢复，最新的是 ${time}`,
+    between: (from, until) => `集群可以恢复到 ${from} 至 ${until} 之间的时刻`,
+    notMarking: '无法继续记录标记',
+    isBehind: '有归档落后',
+    unconfirmed: '最初的标记尚未归档',
+    unread: '还不清楚可以恢复到哪些时刻',
     noneSound: '没有可以恢复的备份',
     cutOff: '没有可以恢复到当前时刻的备份',
     wouldLose: (span) =>
@@ -230,8 +247,7 @@ export const t = texts({
 
     restore: '恢复到时间点',
     howToChoose: (zone) => `在时间条上点击、拖动，或使用方向键。时区为 ${zone}。`,
-    onlyBackups: (zone) =>
-      `对于分片集群，这里只显示各次备份；pgorbit restore --at 也可以指定时间。时区为 ${zone}。`,
+    onlyBackups: (zone) => `没有已归档的标记，只能选择各次备份的时刻。时区为 ${zone}。`,
     days: '在全部备份范围内选择时间点',
     minutes: '在 40 分钟内选择时间点',
     commits: (top) => `每秒写事务数，最高 ${top}`,
@@ -247,6 +263,9 @@ export const t = texts({
     notAMoment: (example) => `这不是有效的时间，请写成 ${example} 的形式。`,
     makes: (name, time, cluster) =>
       `下面的命令会新建集群 ${name}，只包含 ${time} 及之前提交的数据。${cluster} 不受影响。`,
+    makesMark: (name, time, cluster) =>
+      `下面的命令会新建集群 ${name}，恢复到 ${time} 之前的最后一个标记，可能缺少最后几秒的提交。${cluster} 不受影响。`,
+    unmarked: '已归档的标记没有覆盖这个时间。',
     makesEnd: (name, time, cluster) =>
       `下面的命令会用 ${time} 结束的备份新建集群 ${name}。${cluster} 不受影响。`,
     abandoned: '这是集群当时的数据，后来已被原地恢复替换。',
@@ -281,18 +300,23 @@ export const t = texts({
     mistakes: '可能的误操作',
     mistakesText: (rows) => `DROP、TRUNCATE、列类型变更，以及至少 ${rows} 行的 DELETE 或 UPDATE`,
     several: (n, newest) => `${n} 个事务，最新的是：${newest}`,
+    table: '表',
+    find: '查找',
+    tableText: '指定表名后，行数较少的改动也会列出。',
+    ofTable: (table) => `删除或修改过 ${table} 中数据的所有事务`,
     searchBack: '查找的时间范围',
     lastDays: (n) => `${n} 天`,
     searchAgain: '重新查找',
     searching: '正在 WAL 中查找……',
     found: (n, from, to) => `从 ${from} 到 ${to} ${n === 0 ? '没有找到' : `找到 ${n} 个`}。`,
-    omitted: (n) => `最早的 ${n} 个没有列出。\`pgorbit undo ls --table NAME\` 可以只列出某张表的。`,
+    omitted: (n) => `最早的 ${n} 个没有列出。指定表名可以只列出这张表的。`,
     bringBack: '找回…',
     merge: '合并…',
     mergeOf: (ids) => `对 ${ids} 的合并`,
     undone: { unmerged: '尚未合并', partly: '已部分撤销', fully: '已撤销' },
 
     archive: '归档',
+    archiveOf: (group) => `${group} 的归档`,
     addArchive:
       '在清单的组中加入下面几行，再执行 `pgorbit up`，集群就会归档 WAL 并定时备份。该目录应当所有主机都能访问。用 `--repo` 备份到别处的不在这里显示。',
     state: '状态',

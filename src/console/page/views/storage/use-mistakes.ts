@@ -7,9 +7,14 @@ const FOLLOW_MS = 500;
 
 type Known = Omit<MistakeSearch, 'search'>;
 
-export interface Searching extends Known {
+export interface Wanted {
   days: number;
-  again: (days: number) => void;
+  /** With it, a change of a single row of this table is listed too. */
+  table: string | undefined;
+}
+
+export interface Searching extends Known, Wanted {
+  again: (wanted: Wanted) => void;
 }
 
 const BEGUN: Known = { state: 'running', detail: null, warnings: [], error: null, found: null };
@@ -20,7 +25,7 @@ const BEGUN: Known = { state: 'running', detail: null, warnings: [], error: null
  * @param group null searches nothing
  */
 export function useMistakes(group: string | null): Searching {
-  const [wanted, setWanted] = useState({ days: 1 });
+  const [wanted, setWanted] = useState<Wanted>({ days: 1, table: undefined });
   const [known, setKnown] = useState(BEGUN);
   useEffect(() => {
     if (group === null) return undefined;
@@ -55,5 +60,9 @@ export function useMistakes(group: string | null): Searching {
       clearTimeout(timer);
     };
   }, [group, wanted]);
-  return { ...known, ...wanted, again: (days) => setWanted({ days }) };
+  const again = (next: Wanted): void => {
+    if (next.table !== wanted.table) setKnown(BEGUN);
+    setWanted(next);
+  };
+  return { ...known, ...wanted, again };
 }

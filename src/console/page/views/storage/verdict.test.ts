@@ -1,20 +1,43 @@
 import { expect, test } from 'vitest';
-import type { ArchiveStatus } from '../../../../model/api.ts';
+import type {
+  ArchiveStatus,
+  GroupStatus,
+  StatusDocument,
+  VolumeStatus,
+} from '../../../../model/api.ts';
 import type { BackupStatus } from '../../../../model/backups.ts';
+import type { Live } from '../../../../model/live.ts';
 import type { Obstacle, Span } from '../../../../model/recovery.ts';
 import type { Backups } from '../../../api/storage.ts';
 import { moment } from '../../format.ts';
+import { demoGroup, demoLive, demoSharded } from '../../testing/demo.ts';
 import { closeAxis, MINUTE, ticksOf } from './axis.ts';
 import { verdictOf } from './verdict.ts';
 
 const at = (minutes: number): number => Date.UTC(2026, 11, 6) + minutes * MINUTE;
 
+const iso = (minutes: number): string => new Date(at(minutes)).toISOString();
+
+function judge(live: Live, spans: Span[], now: number): string {
+  const window = { backups: [{ stoppedAt: at(0.5), needs: {} }], damaged: [], test: null };
+  const { status } = live;
+  const backups = { window } as unknown as Backups;
+  const { level, head, text } = verdictOf({
+    status,
+    group: status.groups[0]!,
+    backups,
+    spans,
+    now,
+  });
+  return `${level}: ${head} / ${text}`;
+}
+
 /** A span of ten minutes for each obstacle, beginning half a minute after the hour. */
 function say(
   obstacles: (Obstacle | null)[],
   archive: Partial<ArchiveStatus> = {},
-  schedule?: Partial<BackupStatus>,
-  isSharded = false,
+  backups: Partial<BackupStatus> = {},
+  status: Partial<StatusDocument> = {},
 ): string {
   const spans = obstacles.map((obstacle, i): Span => ({
     from: at(10 * i + 0.5),
@@ -24,51 +47,69 @@ function say(
     abandoned: false,
     wal: [],
   }));
-  const window = { backups: [{ stoppedAt: at(0.5), needs: {} }], damaged: [], test: null };
-  const { level, head, text } = verdictOf({
-    group: {
-      archive: { state: 'streaming', gap: null, ...archive } as ArchiveStatus,
-      ...(schedule && { backups: { errors: [], ...schedule } as BackupStatus }),
-    },
-    volumes: [],
-    lagMs: archive.state === undefined ? 800 : null,
-    backups: { window, isSharded } as unknown as Backups,
-    spans,
-    now: spans.at(-1)!.to,
+  const group = demoGroup({
+    archive: {
+      state: 'streaming',
+      gap: null,
+      error: null,
+      lagMs: 800,
+      ...archive,
+    } as ArchiveStatus,
+    backups: { last: {}, restorableFrom: iso(0.5), errors: [], ...backups } as BackupStatus,
   });
-  return `${level}: ${head} / ${text}`;
+  return judge(demoLive([group], status), spans, spans.at(-1)!.to);
 }
 
-test('names the first whole minute that can be restored, and counts the gaps since', () => {
-  expect(say(['pruned', null, null, 'gap', null, 'pending'])).toBe(
-    `ok: Every moment since ${moment(at(11), 'min')} can be restored, but for one gap / If everything were lost now, the last 800 ms would be missing.`,
+test('names the beginning that the status gives, and the gaps that it does not know yet', () => {
+  const since = (minutes: number): string =>
+    say(['pruned', null, null, 'gap', null, 'pending'], {}, { restorableFrom: iso(minutes) });
+  expect(since(40.5)).toBe(
+    `ok: Every moment since ${moment(at(40.5))} can be restored / If everything were lost now, the last 800 ms would be missing.`,
   );
+  expect(since(10.5)).toContain(`since ${moment(at(10.5))} can be restored, but for one gap`);
 });
 
-test('a sharded cluster would lose what follows its last mark, unless a gap has ended the range', () => {
-  const sharded = (schedule?: Partial<BackupStatus>) => say([null], {}, schedule, true);
-  const [from, until] = [at(1), at(10.5) - 20_001].map((ms) => new Date(ms).toISOString());
-  const marks = { from: from!, until: until!, problem: null };
-  expect(sharded({ marks })).toMatch(/^ok: .* the last 20(\.0)? s would/);
-  expect(sharded()).toMatch(/^ok: .* the last (9|10) min/);
-  const ended = { restorableFrom: null, marks: { ...marks, from: null } };
-  expect(sharded(ended)).toBe('bad: No backup can be restored to the present / Take a backup now.');
-  expect(sharded({ ...ended, awaitsBackup: true })).toBe(sharded());
+test('a sharded cluster has the range of its marks, and is well only while that grows', () => {
+  const time = (clock: string): number => Date.parse(`2026-11-21T${clock}Z`);
+  const sharded = (groups: GroupStatus[], now = '10:40:00'): string =>
+    judge(demoLive(groups), [], time(now));
+  const range = `The cluster can be restored from ${moment(time('10:30:04'))} to ${moment(time('10:39:40'))}`;
+  const error = { code: 'volume-full', message: '' } as const;
+  expect(sharded(demoSharded())).toMatch(`ok: ${range} / If everything were lost now, the last 20`);
+  expect(sharded(demoSharded({ problem: 'EACCES' }))).toMatch(
+    `warn: No further moment can be marked / ${range}`,
+  );
+  expect(sharded(demoSharded({}, { error }))).toMatch(`warn: WAL is not being archived / ${range}`);
+  expect(sharded(demoSharded(), '10:50:00')).toMatch(`warn: An archive is behind / ${range}`);
+  expect(sharded(demoSharded({ until: null }))).toMatch(/^work: The archives have yet to confirm/);
+
+  const [gtm, datanode] = demoSharded({ from: null });
+  const ended = (more: Partial<BackupStatus> = {}): string =>
+    sharded([{ ...gtm!, backups: { ...gtm!.backups!, restorableFrom: null, ...more } }, datanode!]);
+  expect(ended()).toBe('bad: No backup can be restored to the present / Take a backup now.');
+  expect(ended({ awaitsBackup: true })).toMatch(/^warn: One backup can be restored/);
 });
 
 test('asks for a backup when none leads to the present', () => {
   expect(say([null, 'gap'])).toMatch(/^bad: Nothing after .* Take a backup now\.$/);
-  expect(say([null], { gap: { timeline: 1, from: '0/1', to: '0/2' } })).toMatch(
-    /^bad: Nothing after/,
-  );
-  expect(say(['gap'])).toMatch(/^bad: Only the moments at which backups ended/);
+  const cutOff = /^bad: No backup can be restored to the present/;
+  expect(say([null], { gap: { timeline: 1, from: '0/1', to: '0/2' } })).toMatch(cutOff);
+  expect(say([null], {}, { restorableFrom: null })).toMatch(cutOff);
+  expect(say(['gap'])).toMatch(cutOff);
 });
 
-test('puts trouble first, and does not trust the lag of an archiver that waits', () => {
-  expect(say([null, 'pending'], { state: 'waiting' })).toMatch(
+test('puts trouble first', () => {
+  expect(say([null, 'pending'], { state: 'waiting', lagMs: 10 * MINUTE })).toMatch(
     /^warn: WAL is not being archived \/ Every moment .* the last 10 min would/,
   );
   expect(say([null], {}, { overdue: true })).toMatch(/^warn: A backup is overdue/);
+});
+
+test('warns of a volume only if the status does', () => {
+  const withVolume = (isFilling: boolean): string =>
+    say([null], {}, {}, { volumes: [{ name: 'v', warning: 'a note', isFilling } as VolumeStatus] });
+  expect(withVolume(false)).toMatch(/^ok: /);
+  expect(withVolume(true)).toMatch(/^warn: Volume v needs attention/);
 });
 
 test('the lower bar ends at the present, and has round ticks', () => {
