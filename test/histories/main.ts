@@ -1,6 +1,6 @@
 /**
  * npm run histories -- [--seconds N] [--seed S] [--engine postgres|citus|plain] [--release COMMIT]
- * [--kill gtm,dn1|none] [--only PATTERN] [--operations N] [--pace SHARE]
+ * [--kill gtm,dn1|none] [--only PATTERN] [--operations N] [--pace SHARE] [--backup]
  *
  * Runs concurrent sessions on a sharded cluster, and reports the results that one PostgreSQL could
  * not have given. The seed decides what each session tries, but not how the sessions interleave.
@@ -30,6 +30,8 @@ const { values } = parseArgs({
     operations: { type: 'string', default: '150' },
     /** The share of the time with load. The rest are pauses between rounds, which keep their speed. */
     pace: { type: 'string', default: '1' },
+    /** Gives the cluster a repository, so that it archives its WAL and takes marks. */
+    backup: { type: 'boolean', default: false },
   },
 });
 const { seconds, seed, engine, operations, pace, kill, only } = z
@@ -57,7 +59,7 @@ async function openStage(): Promise<Stage> {
   if (engine === 'plain') return plainStage();
   const cluster = await TestCluster.open();
   if (values.release !== undefined) await install(cluster, await buildRelease(values.release));
-  return shardedStage(cluster, engine, kill);
+  return shardedStage(cluster, engine, kill, values.backup);
 }
 
 const found = new Map<string, number>();

@@ -18,18 +18,23 @@ import { Connection, now, Session } from './session.ts';
 import { DATANODES, type Stage } from './stage.ts';
 import { compareCopies, createTables, resetTables } from './tables.ts';
 import { logWorkloads } from './workloads/logs.ts';
+import { numbers } from './workloads/numbers.ts';
 import { cascade, cleanUp } from './workloads/parents.ts';
 import { queue } from './workloads/queue.ts';
+import { rota } from './workloads/rota.ts';
 import type { Workload } from './workloads/workload.ts';
 
-export const WORKLOADS: Workload[] = (['distributed', 'replicated'] as const).flatMap(
-  (placement) => [
+export const WORKLOADS: Workload[] = [
+  ...(['distributed', 'replicated'] as const).flatMap((placement): Workload[] => [
     ...logWorkloads(placement),
     cleanUp(placement),
     cascade(placement),
     queue(placement),
-  ],
-);
+    rota(placement),
+  ]),
+  numbers(1),
+  numbers(5),
+];
 
 /** The number of sessions of a workload, and of workloads in a round. */
 const SESSIONS = 4;

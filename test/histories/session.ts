@@ -69,6 +69,7 @@ export class Connection {
 }
 
 type Plan<Facts> = Facts & Pick<Operation, 'kind' | 'mayFail'>;
+type Level = 'repeatable read' | 'serializable';
 type Body<Facts> = (operation: Operation & Facts) => Promise<unknown>;
 
 export class Session<Facts> {
@@ -139,11 +140,11 @@ export class Session<Facts> {
   }
 
   /** Records a transaction block. One in eight is rolled back. */
-  transaction(plan: Plan<Facts>, body: Body<Facts>, isRepeatable = false): Promise<void> {
+  transaction(plan: Plan<Facts>, body: Body<Facts>, level?: Level): Promise<void> {
     return this.statement(plan, async (operation) => {
       operation.outcome = 'failed';
-      this.#takesSnapshot = isRepeatable || this.isRepeatable;
-      await this.connection.rows(isRepeatable ? 'begin isolation level repeatable read' : 'begin');
+      this.#takesSnapshot = level !== undefined || this.isRepeatable;
+      await this.connection.rows(level ? `begin isolation level ${level}` : 'begin');
       await body(operation);
       const commits = this.random(8) > 0;
       if (commits) operation.outcome = 'committed';

@@ -28,6 +28,7 @@ export async function shardedStage(
   cluster: TestCluster,
   engine: 'postgres' | 'citus',
   victims: readonly string[],
+  hasBackup = false,
 ): Promise<Stage> {
   let port = cluster.firstPort;
 
@@ -42,6 +43,7 @@ export async function shardedStage(
     storage: local
     ${roles.length > 1 ? 'commit: quorum' : ''}
     ${name === 'gtm' ? sharding : ''}
+    ${name === 'gtm' && hasBackup ? `backup: { to: ${cluster.folder}/repository }` : ''}
     settings: { jit: off, shared_buffers: 32MB }
     members: { ${members.join(', ')} }`;
   });

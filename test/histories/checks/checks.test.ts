@@ -4,7 +4,9 @@ import { checkCascade, type CascadeFacts } from './cascade.ts';
 import { checkCleanUp, type CleanUpFacts } from './clean-up.ts';
 import { checkCopies, checkErrors } from './general.ts';
 import { checkLogs, checkNotifications, type LogFacts, type LogRow } from './logs.ts';
+import { checkNumbers } from './numbers.ts';
 import { checkQueue, type QueueFacts } from './queue.ts';
+import { checkRota } from './rota.ts';
 
 /** An operation whose id is its start. It commits at any time before its end. */
 const at = <Facts>(start: number, end: number, facts: Facts & Partial<Operation>) => ({
@@ -169,6 +171,29 @@ describe('a queue', () => {
     const last = Object.entries(marks).map(([job, by]): [number, number | null] => [+job, by]);
     expect(checks(checkQueue([add, ...history], last))).toBe(expected);
   });
+});
+
+test('a number is in one row, and may come again only if its row was not committed', () => {
+  const check = (first: Partial<Operation>, ...rows: [number, number][]) =>
+    checks(checkNumbers([at(1, 2, { stores: 7, ...first }), at(3, 4, { stores: 7 })], rows));
+  expect(check({}, [1, 7], [3, 7])).toBe('repeated value');
+  expect(check(UNKNOWN, [1, 7], [3, 7])).toBe('repeated value');
+  expect(check(ROLLED_BACK, [3, 7])).toBe('');
+  expect(check({}, [3, 7])).toBe('lost commit');
+  expect(check({}, [1, 7], [3, 8])).toBe('other value');
+});
+
+test('one doctor of each pair stays on call', () => {
+  const leave = (...doctors: number[]) =>
+    checks(
+      checkRota(
+        doctors.map((leaves, i) => at(i, 9, { leaves })),
+        doctors.map((doctor, i) => [doctor, i]),
+      ),
+    );
+  expect(leave(1, 2)).toBe('');
+  expect(leave(3, 2)).toBe('write skew');
+  expect(leave(2, 2)).toBe('lost commit');
 });
 
 test('an error is expected only if the operation or the round allows it', () => {

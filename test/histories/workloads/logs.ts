@@ -53,7 +53,7 @@ const readRepeatably: Step = (session, table) =>
       for (const keys of [[session.pick(KEYS)], [session.pick(KEYS)], KEYS])
         await read(session, facts, table, keys);
     },
-    true,
+    'repeatable read',
   );
 
 const transfer: Step = (session, table) =>
@@ -84,7 +84,7 @@ const count =
           await session.ask(`update ${table} set log = $2 where id = $1`, key, log);
         }
       },
-      isRepeatable,
+      isRepeatable ? guard : undefined,
     );
   };
 
