@@ -13,8 +13,9 @@ import { sleep } from '../../system/lifecycle.ts';
 import { Fields } from '../../wire/buffer.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
-import { GTM } from '../nodes.ts';
+import { GTM, onAll } from '../nodes.ts';
 import { Analyst } from '../plan/analysis.ts';
+import { ANNOUNCED, Contact, noteDefinitions, PATIENCE_MS } from './contact.ts';
 import { CHANNEL, READ_BUILT_IN } from './definitions.sql.ts';
 import {
   ALL_DEFINITIONS,
@@ -55,11 +56,6 @@ where relation = pg_catalog.to_regclass('pg_catalog.pgxc_map') and datname = pg_
 const RUNNING =
   'select backend_xid from pg_catalog.pg_stat_get_activity(null) where backend_xid is not null';
 const POLL_MS = 5;
-/**
- * The time that a coordinator has to read a change. After that, its connection is terminated, so
- * that it has to connect again and read all definitions.
- */
-const PATIENCE_MS = 2_000;
 const RETRY_MS = 200;
 const ATTEMPTS = 5;
 const KEPT_PATHS = 100;
@@ -69,6 +65,7 @@ const NOTIFICATION = 'A'.charCodeAt(0);
 export class Database {
   /** Whether the gtm has the functions for scopes. */
   hasScopes = false;
+  readonly contact: Contact;
   readonly proofs: Proofs;
   readonly readableCopies: ReadableCopies;
   readonly #datanodes: () => readonly string[];
@@ -94,6 +91,10 @@ export class Database {
   constructor(datanodes: () => readonly string[], connect: (node: string) => Promise<Backend>) {
     this.#datanodes = datanodes;
     this.#connect = connect;
+    this.contact = new Contact(
+      () => this.#open(),
+      (node) => connect(node),
+    );
     this.proofs = new Proofs(connect);
     this.readableCopies = new ReadableCopies(connect, this.proofs);
   }
@@ -254,6 +255,8 @@ export class Database {
     this.#tables = await this.readIn(backend, this.#tables, extent);
     for (const one of ended) this.#inDoubt.delete(one);
     this.#analysts.clear();
+    // Otherwise the datanodes would seem to have later DDL, if the gtm stopped now.
+    await this.contact.ask(backend);
     if (extent.scope !== null) return;
     this.#changes += 1;
     await backend.run(`set application_name = '${NAME} ${this.#changes}${ANSWERS}'`);
@@ -282,6 +285,13 @@ export class Database {
     } finally {
       this.#answers.delete(id);
     }
+  }
+
+  /** To be called after announce() and before the commit, with the transaction's other connections. */
+  async announceTo(datanodes: readonly Backend[]): Promise<void> {
+    if (datanodes.length === 0) return;
+    const [[announced] = []] = await (await this.#open()).run(ANNOUNCED);
+    await onAll(datanodes.map((datanode) => noteDefinitions(datanode, announced!)));
   }
 
   /** Reads definitions on a connection to the gtm, which sees the changes of its transaction. */
@@ -316,6 +326,7 @@ export class Database {
 
   close(): void {
     this.#closed = true;
+    this.contact.close();
     void this.#control?.then(
       (backend) => backend.close(),
       () => undefined,
@@ -323,7 +334,7 @@ export class Database {
   }
 }
 
-/** Waits for the other coordinators, and ends the connections of those that take too long. */
+/** Waits for the other coordinators. Those that take too long lose their connections, and read everything again. */
 async function awaitOthers(
   gtm: Backend,
   isLate: (row: (string | null)[]) => boolean,

@@ -1,4 +1,5 @@
 /** What coordinators need on the datanodes, and the functions with which they move rows. */
+import { SET_UP_CONTACT } from './contact.ts';
 import { SET_UP_COPIES } from './copies.sql.ts';
 import { BY_INDEX } from './definitions.sql.ts';
 import { SET_UP_GUARDS } from './guards.sql.ts';
@@ -114,7 +115,14 @@ end $$;`;
 
 /** A superuser has to execute this in each database of a datanode, and then guardOldTables(). */
 export const SET_UP_DATANODE =
-  SET_UP_PROOFS + SET_UP_VIEWS + SET_UP_GUARDS + SET_UP_COPIES + SET_UP_STAND_INS + GUARD + SUSPEND;
+  SET_UP_PROOFS +
+  SET_UP_VIEWS +
+  SET_UP_GUARDS +
+  SET_UP_COPIES +
+  SET_UP_STAND_INS +
+  SET_UP_CONTACT +
+  GUARD +
+  SUSPEND;
 
 /** For the gtm, so that a datanode that copies it can take rows at once. */
 export const SET_UP_MOVES = GUARD + SUSPEND;

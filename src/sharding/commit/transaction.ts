@@ -186,6 +186,20 @@ export class Transaction {
     return line !== undefined && this.#joined.has(line);
   }
 
+  /** The connections to the datanodes on which it has written. */
+  get writtenDatanodes(): Line[] {
+    return [...this.#writers].filter(({ node }) => node !== GTM);
+  }
+
+  /** The nodes on which the running statement may have locks. */
+  get usedNodes(): string[] {
+    const used = [...this.lines]
+      .filter((line) => this.#joined.has(line) || this.#caughtUp.includes(line.node))
+      .filter(({ backend }) => !backend.closed)
+      .map(({ node }) => node);
+    return used.length === 0 && this.connections.gtm !== null ? [GTM] : used;
+  }
+
   /** Sets what the gtm has reported about the session. */
   useSession(settings: Record<string, string>, defaultModes: string): void {
     if (this.status === 'I') this.#defaultModes = defaultModes;

@@ -5,8 +5,10 @@ import { loadParser } from '../../router/sql/statement.ts';
 import { RawSession } from '../../router/testing/raw-session.ts';
 import { failure } from '../../router/testing/test-router.ts';
 import { suiteVersions } from '../../wal/testing/postgres.ts';
+import { sleep } from '../../system/lifecycle.ts';
 import { message } from '../../wire/buffer.ts';
 import { copyDone, query } from '../../wire/frontend.ts';
+import { PATIENCE_MS } from '../catalog/contact.ts';
 import { GTM } from '../nodes.ts';
 import { startRelease } from '../testing/releases.ts';
 import { RulesCluster } from '../testing/rules-cluster.ts';
@@ -307,6 +309,41 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect(await count).toEqual(['9']);
     await run('begin; drop view v; rollback');
     expect(await run('select count(*) from v', other)).toEqual(['9']);
+  });
+
+  it('a coordinator that does not hear the gtm goes on, but not with former definitions', async () => {
+    await run(`${TABLE}; ${copied('replication')}; create view v as select id from n;
+      create sequence s start 100; select nextval('s')`);
+    const gtm = cluster.shards.servers.get(GTM)!;
+    const own = await cluster.shards.addCoordinator({});
+    const [reader, writer] = [
+      await cluster.session({ port: own }),
+      await cluster.session({ port: own }),
+    ];
+    for (const one of [reader, writer]) await run('table t', one);
+    const pid = Number(
+      await gtm.value(`select pid from pg_stat_activity
+        where application_name like 'pgorbit definitions%' order by backend_start desc limit 1`),
+    );
+    process.kill(pid, 'SIGSTOP');
+    let answers: Promise<string[][]>;
+    try {
+      await sleep(PATIENCE_MS);
+      expect(await run('select count(*) from v', reader)).toEqual(['9']);
+      await run('insert into t (id) values (20)', writer);
+      await run(`create or replace view v as select id from t where id < 20;
+        alter table t alter k set default nextval('s')`);
+      answers = Promise.all([
+        run('select count(*) from v', reader),
+        run('insert into t (id) values (21) returning k', writer),
+      ]);
+      // They get the chance to answer too early.
+      await Promise.race([answers, sleep(500)]);
+    } finally {
+      process.kill(pid, 'SIGCONT');
+    }
+    expect(await answers).toEqual([['9'], ['101']]);
+    expect(await cluster.onDatanodes('select count(*) from pgxc_defined')).toEqual(['1', '1', '1']);
   });
 
   it('a table that is routed like the former one needs no guard', async () => {

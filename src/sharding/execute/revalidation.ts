@@ -104,7 +104,7 @@ export class Revalidation {
   check(): Promise<void> | undefined {
     const planned = this.#planned;
     if (planned === null) return undefined;
-    const reading = this.#view.acceptInvalidations();
+    const reading = this.#view.confirmDefinitions();
     if (reading === undefined && planned.until === this.#database.tables) return undefined;
     return Promise.resolve(reading).then(() => {
       if (!this.#isValid(planned)) throw new OutdatedPlan(planned.uses === this.#transaction.uses);

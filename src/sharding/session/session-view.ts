@@ -132,15 +132,25 @@ export class SessionView {
     return reading && interrupts.during(reading);
   }
 
+  /** Like acceptInvalidations(), for a statement that has its locks. It does not rely on having heard of all DDL. */
+  confirmDefinitions(): Promise<void> | undefined {
+    const transaction = this.#transaction;
+    const hearing = this.#database.contact.confirm(() => transaction.usedNodes);
+    if (hearing === undefined) return this.acceptInvalidations();
+    const { interrupts } = transaction.connections;
+    return interrupts.during(hearing).then(() => this.acceptInvalidations());
+  }
+
   /** To be called before a commit. Returns undefined if the transaction has defined nothing. */
   announceCommit(): Promise<void> | undefined {
     const defined = this.#defined;
     // Without scopes, reading definitions can wait for locks, so no statement may depend on it.
     if (defined === null || !this.#transaction.has(GTM) || !this.#database.hasScopes)
       return undefined;
-    return this.#transaction
-      .reach(GTM)
-      .then(({ backend }) => this.#database.announce(defined, backend));
+    return this.#transaction.reach(GTM).then(async ({ backend }) => {
+      await this.#database.announce(defined, backend);
+      await this.#database.announceTo(this.#transaction.writtenDatanodes.map((one) => one.backend));
+    });
   }
 
   /** Whether refresh() has to be called before the next statement is analysed. */
