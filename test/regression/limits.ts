@@ -6,7 +6,8 @@
 /** The errors with which a coordinator refuses statements. */
 export const REFUSALS: Record<string, RegExp> = {
   Functions: /may use distributed tables|DO cannot|result may differ between datanodes/,
-  'Triggers and rules': /because it has rules|trigger function \S+ (?:may|cannot)|policy of table/,
+  'Triggers and rules':
+    /because it has rules|has a transition table|trigger function \S+ (?:may|cannot)|policy of table/,
   'The distribution column': /ERROR: .*distribution column/,
   Constraints: /rows on other datanodes|must be distributed like its parent/,
   Views: /because it reads distributed tables|materialized views of distributed/,

@@ -53,7 +53,7 @@ const relationsWith = (chosen: string): string => `
   where relkind in ('r', 'p', 'v', 'm', 'f', 'S') and not starts_with(nspname, 'pg_')`;
 
 /** Is part of every version, so that coordinators read everything again if the document has new fields. */
-const DOCUMENT = 4;
+const DOCUMENT = 5;
 /** The functions and procedures of users that can execute SQL. Those in C are assumed not to. */
 const CODE = `select oid from pg_proc where oid >= ${FIRST_USER_OID} and not ${IS_OURS}
   and prolang not in (select oid from pg_language where lanname in ('c', 'internal'))`;
@@ -62,9 +62,9 @@ const CODE = `select oid from pg_proc where oid >= ${FIRST_USER_OID} and not ${I
 export const COMPUTES_ROWS = 'tgtype & 3 = 3 and tgtype & 20 <> 0';
 
 /** @param events TRIGGER_TYPE_INSERT and the like, from PostgreSQL's catalog/pg_trigger.h */
-const triggersFor = (events: number): string => `
+const triggersFor = (events: number, condition = 'true'): string => `
   array(select proname from pg_trigger join pg_proc p on p.oid = tgfoid
-    where tgrelid = c.oid and not tgisinternal and tgenabled <> 'D' and tgtype & ${events} <> 0)`;
+    where tgrelid = c.oid and not tgisinternal and tgenabled <> 'D' and tgtype & ${events} <> 0 and ${condition})`;
 
 /** For a row of pg_proc that can be called with one argument: whether that can be a table's row. */
 const TAKES = `case when pronargs > 0 and pronargs - pronargdefaults <= 1 then (
@@ -139,6 +139,11 @@ const relationsAsJson = (condition: string, waits: string): string => `
     'hasRules', exists (select from pg_rewrite where ev_class = c.oid and ev_type <> '1'),
     'triggers', ${triggersFor(4 | 8 | 16)},
     'truncateTriggers', ${triggersFor(32)},
+    'beforeDelete', ${triggersFor(8, 'tgtype & 3 = 3')},
+    'beforeUpdate', ${triggersFor(16, 'tgtype & 3 = 3')},
+    'defersTriggers', cardinality(${triggersFor(4 | 8 | 16, 'tgdeferrable')}) > 0,
+    'transitionEvents', (select bit_or(tgtype) from pg_trigger
+      where tgrelid = c.oid and tgenabled <> 'D' and coalesce(tgoldtable, tgnewtable) is not null),
     'computesRows', exists (select from pg_trigger where tgrelid = c.oid and tgenabled <> 'D' and ${COMPUTES_ROWS}),
     'callsCode', exists (select from pg_depend part join pg_depend called using (classid, objid)
       where part.refclassid = 'pg_class'::regclass and part.refobjid = c.oid and part.deptype in ('a', 'i')

@@ -65,6 +65,13 @@ export interface Relation {
   /** The names of the functions of its triggers for changed rows, and for TRUNCATE. */
   triggers: readonly string[];
   truncateTriggers: readonly string[];
+  /** Those of `triggers` that can skip the deletion or the update of a row. */
+  beforeDelete?: readonly string[];
+  beforeUpdate?: readonly string[];
+  /** Whether one of them can fire at the commit. */
+  defersTriggers?: boolean;
+  /** The bits of `tgtype` of those that have transition tables. */
+  transitionEvents?: number | null;
   /** Whether a trigger can change or skip its new rows. */
   computesRows: boolean;
   /** Whether its triggers, defaults, constraints, policies or query call functions of users. */
@@ -217,6 +224,7 @@ export class Tables {
   #allRoutines: readonly Versioned<Routine>[];
   #routines: Routines | null = null;
   #datanodes: readonly string[] | null = null;
+  #hasDeferredTriggers: boolean | null = null;
 
   /**
    * @param document the result of pgxc_read_definitions() or pgxc_read_scope()
@@ -311,6 +319,10 @@ export class Tables {
     return (this.#datanodes ??= [
       ...new Set(this.relations.flatMap((one) => one.distribution?.nodes ?? [])),
     ]);
+  }
+
+  get hasDeferredTriggers(): boolean {
+    return (this.#hasDeferredTriggers ??= this.relations.some((one) => one.defersTriggers));
   }
 
   get #all(): Versioned<Relation | Routine>[] {

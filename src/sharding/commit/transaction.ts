@@ -77,12 +77,16 @@ export class Transaction {
   began = 0;
   /** Is called whenever a statement is about to use a node within the transaction. */
   onUse: ((line: Line) => void) | null = null;
+  /** The first step of this transaction's commit, if its deferred triggers need one. */
+  beforeTriggers: (() => Promise<void>) | null = null;
   /** The last work of each transaction of the session, before it is committed. */
   finish: (() => Promise<void>) | null = null;
   /** Has the last word before each commit of the session. */
   approve: (() => Promise<void> | undefined) | null = null;
   /** How often the session's statements have used a node within a transaction. */
   uses = 0;
+  /** How often they may have changed the rows of tables. */
+  changes = 0;
   /** The OIDs of the tables that it has created, and the moves of other tables that still stand. */
   readonly createdTables = new Set<string>();
   readonly moves: Move[] = [];
@@ -385,7 +389,10 @@ export class Transaction {
     if (this.#isLocking) this.#lockers.add(line);
     if (writes && !this.isReadOnly) {
       this.#writers.add(line);
-      if (line.node !== GTM) this.#noteKeys();
+      if (line.node !== GTM) {
+        this.changes += 1;
+        this.#noteKeys();
+      }
     }
     return line;
   }
@@ -556,6 +563,9 @@ export class Transaction {
     const writers = [...this.#writers];
     const [only] = writers;
     try {
+      if (this.beforeTriggers !== null) await this.beforeTriggers();
+      const comparing = this.connections.datanodeSettings.beforeCommit();
+      if (comparing !== undefined) await comparing;
       if (this.finish !== null) await this.finish();
       if (this.#home !== null && this.has(GTM))
         await refuseTablesOnGtm((await this.reach(GTM)).backend, this.#home);
@@ -638,7 +648,7 @@ export class Transaction {
     if (this.portals.size > 0) this.portals.clear();
     if (this.createdTables.size > 0) this.createdTables.clear();
     this.moves.length = 0;
-    this.beforeMoves = null;
+    this.beforeMoves = this.beforeTriggers = null;
     this.#savepoints = [];
     this.snapshotMap = this.#home = null;
     if (this.#writtenKeys?.size !== 0) this.#writtenKeys = new Set();

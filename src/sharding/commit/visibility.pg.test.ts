@@ -250,6 +250,31 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     });
 
     it.each([
+      ['a query', (sql: string) => [sql]],
+      ['a cursor', (sql: string) => [`declare c cursor with hold for ${sql}`, 'fetch c']],
+    ])('reads a large object at the same moment as the datanodes, in %s', async (_, statements) => {
+      const [writer, reader] = [await session(), await begin()];
+      await writer.query("select lo_from_bytea(98, '0'); insert into u values (0, 0), (1, 0)");
+      const read = async (): Promise<unknown> => {
+        const sql = `select max(ref)::text = encode(lo_get(98), 'escape') from u where nap(id)`;
+        let last: unknown;
+        for (const one of statements(sql)) last = (await reader.query(one)).rows[0];
+        return last;
+      };
+      const isEqual = read();
+      await untilActive('dn1', "wait_event = 'PgSleep'");
+      await writer.query("select lo_put(98, 0, '1'); update u set ref = 1 where id = 1");
+      const found = await isEqual;
+      await writer.query('select lo_unlink(98)');
+      expect(found).toEqual({ '?column?': true });
+    });
+
+    it('copies the data of the gtm beside those of the datanodes only from one snapshot', async () => {
+      const sql = "copy (select id from t, pg_largeobject_metadata) to '/dev/null'";
+      expect(await failure((await begin()).query(sql))).toBe(how === 'alone' ? undefined : '0A000');
+    });
+
+    it.each([
       'update t set n = n + 1 returning n',
       'update t set n = n + 1 where not exists (select from u where ref = t.n) returning n',
       'with one as (update t set n = n + 1 returning n) select n from one left join u on ref = n',

@@ -10,6 +10,7 @@ import { collect } from './collect.ts';
 import { changeTable } from './copies.ts';
 import { plannerOf } from './planner.ts';
 import { partsToRead } from './copied-columns.ts';
+import { checkTransitionTables } from './statement-triggers.ts';
 
 /**
  * @param isNew whether the transaction consists of this statement
@@ -21,6 +22,7 @@ export function change(
   context: Context,
   isNew: boolean,
 ): Promise<Buffer> {
+  checkTransitionTables(planned.target, planned.events, context.analyst().tables);
   const run = (outer: Context): Promise<Buffer> =>
     changeTable(planned.target, 'change', outer, async (table, written, mustAgree) => {
       const plan = mustAgree ? await planChange(planned.source, plannerOf(context), true) : planned;

@@ -18,6 +18,7 @@ const ON_ANY_TABLE = [
 const ON_ORDINARY_TABLES = [
   'trigger function',
   '(?:a|the) triggers?\\b',
+  'a statement .* a trigger has a transition table',
   'the rows of .* it has rules',
   'view .* is not updatable',
   'a row security policy',

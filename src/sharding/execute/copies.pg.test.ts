@@ -53,6 +53,22 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
       );
     });
 
+    it.each([
+      ['delete', 'old', 'delete from r where id = 2'],
+      ['update', 'new', 'update r set id = 9 where id = 2'],
+    ])('has equal copies if a trigger may skip the %s of a cascade', async (event, row, sql) => {
+      const skipping = (share: number): string =>
+        `create or replace function skip() returns trigger language plpgsql as
+          $$ begin if random() < ${share} then return null; end if; return ${row}; end $$`;
+      await run(`create table c (id int primary key, r int references r on update cascade on delete cascade) distribute by replication;
+        insert into c select generate_series(1, 60), 2; ${skipping(0.5)};
+        create trigger skip before ${event} on c for each row execute function skip()`);
+      expect(await failure(run(sql))).toMatch(/^(?:0A000|40001)$/);
+      await run(`${skipping(0)}; ${sql}`);
+      expect(await run('select count(*) from c where r = 2')).toEqual(['0']);
+      expect(await cluster.versionsOf('c')).toBe(1);
+    });
+
     it('has equal copies after changes of single rows, whatever their values', async () => {
       await run('update r set n = 1');
       for (const value of ["it's; $1 -- /*", String.raw`\' "(a,\\)"`, '', null, 'null', '雪\n']) {

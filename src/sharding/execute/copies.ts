@@ -36,6 +36,7 @@ const NOTICE = 'N'.charCodeAt(0);
 const IS_REPORT = Buffer.from(`\0C${REPORT}\0`);
 const IS_DELETION = Buffer.from('\0MDELETE\0');
 const HEAD = 5;
+const RETURNS_OTHER = /\breturn\b(?!\s+(?:new|old)\s*;)|\bnew\s*:?=/i;
 const AS_OTHER = `set local ${COPY_SETTING} = 'other'`;
 /** The most characters of a row whose values are sent as constants. */
 const SHORT_ROW = 4096;
@@ -188,6 +189,19 @@ export async function changeTable(
   }
   const first = { ...table, distribution: { ...table.distribution!, nodes: nodes.slice(0, 1) } };
   const end = await copies.follow((inner) => write(first, inner, false), unseen);
+  const skipping = changed.filter(
+    (one) => writing === 'change' && !unseen.includes(one) && maySkipAtRandom(one, end, tables),
+  );
+  for (const one of skipping) {
+    await lockCopies(one, true, context);
+    // The lock may have waited for a transaction that another copy has not committed yet.
+    context.transaction.catchUpAgain();
+    if (!(await hasEqualCopies(one, context)))
+      throw notSupported(
+        `a trigger has skipped other rows of a cascade in each copy of table "${one.name}"`,
+        'Let only the row decide whether the trigger skips it.',
+      );
+  }
   for (const one of unseen)
     if (!(await hasEqualCopies(one, context)))
       throw notSupported(
@@ -195,6 +209,25 @@ export async function changeTable(
         `Give it a primary key, and the datanodes of "${table.name}".`,
       );
   return end;
+}
+
+/**
+ * Whether the triggers that a foreign key's action fires on each copy may skip other rows there.
+ * @param end the CommandComplete message of the statement
+ */
+function maySkipAtRandom(table: Relation, end: Buffer, tables: Tables): boolean {
+  const { beforeDelete = [], beforeUpdate = [] } = table;
+  const { command, count } = parseTag(end);
+  if (count === 0 || beforeDelete.length + beforeUpdate.length === 0) return false;
+  if (table.changedBy.every((oid) => table.parents.includes(oid))) return false;
+  const { routines } = tables;
+  const maySkipUpdate = (name: string): boolean =>
+    routines.named(name).some(({ body, isOpaque }) => isOpaque || RETURNS_OTHER.test(body));
+  const names = [
+    ...(command === 'DELETE' ? beforeDelete : []),
+    ...beforeUpdate.filter(maySkipUpdate),
+  ];
+  return routines.mayVary(names) || routines.needGtm(names);
 }
 
 /** The transaction must have the table to itself. */

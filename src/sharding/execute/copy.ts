@@ -8,7 +8,7 @@ import { copyDone, query as simpleQuery } from '../../wire/frontend.ts';
 import { commandComplete } from '../../wire/backend.ts';
 import { relay, sumOfTags } from './answers.ts';
 import { hasClockWords } from '../plan/clock-words.ts';
-import { functionsIn } from '../plan/inspect.ts';
+import { functionsIn, inspect } from '../plan/inspect.ts';
 import { ClockFields, correctClock, timeColumnsOf } from './clock-fields.ts';
 import { clockOf, withOneClock } from './clock-words.ts';
 import { changeTable } from './copies.ts';
@@ -23,12 +23,13 @@ import { beginIsolated } from '../commit/snapshot.ts';
 import { formatOf, splitRows } from './split-rows.ts';
 import { SqlText } from '../plan/sql-text.ts';
 import { createStage } from './staging.ts';
-import { targetOf } from '../plan/plan.ts';
+import { readsGtmToo, targetOf } from '../plan/plan.ts';
 import { fullName, isReplicated, writableColumns, type Relation } from '../catalog/tables.ts';
-import { GTM } from '../nodes.ts';
-import { nameOf } from '../plan/tree.ts';
+import { GTM, notSupported } from '../nodes.ts';
+import { INSERTS, nameOf } from '../plan/tree.ts';
 import { storeStage } from './new-rows.ts';
 import { deniedColumns } from './stand-ins.ts';
+import { checkTransitionTables } from './statement-triggers.ts';
 
 /** @returns the end of the answer */
 export function copy(text: string, statement: CopyStmt, context: Context): Promise<Buffer> {
@@ -41,8 +42,23 @@ export function copy(text: string, statement: CopyStmt, context: Context): Promi
   const rest = `${sql.slice(sql.find(0, 'from', 'to'))} ${sql.word(1) === 'binary' ? 'binary' : ''}`;
   const throughGtm = async (source: string): Promise<Buffer> =>
     onGtm(`copy (${await prepareQuery(await withOneClock(source, context), context)}) ${rest}`);
-  if (query !== undefined)
-    return transaction.within(() => throughGtm(sql.slice(2, sql.find(1, ')'))));
+  const isolated = transaction.isSerializable ? 'begin' : 'begin isolation level repeatable read';
+  if (query !== undefined) {
+    // The gtm would take its snapshot later, and the client's rows can't be taken back.
+    const isMixed = readsGtmToo(inspect(query, context.analyst()), context.analyst());
+    return transaction.within(
+      async () => {
+        if (isMixed && !transaction.isolated && !context.barrier.isOff)
+          throw notSupported(
+            'with READ COMMITTED, COPY cannot read both distributed tables and data of the gtm',
+            'Run it in a REPEATABLE READ transaction.',
+          );
+        if (isMixed) await beginIsolated(context);
+        return throughGtm(sql.slice(2, sql.find(1, ')')));
+      },
+      isMixed ? isolated : 'begin',
+    );
+  }
   const table = targetOf({ CopyStmt: statement }, context.analyst());
   /** The client sends its rows only once, so the plan has to be final before it is asked for them. */
   const lock = async (): Promise<void> => {
@@ -68,17 +84,17 @@ export function copy(text: string, statement: CopyStmt, context: Context): Promi
   if (isFrom !== true) {
     const canAppend =
       filename === undefined && !options.has('header') && options.get('format') !== 'binary';
-    const begin = transaction.isSerializable ? 'begin' : 'begin isolation level repeatable read';
     return transaction.within(async () => {
       // The datanodes run COPY one after another, which is consistent only with fixed snapshots.
       if (canAppend && transaction.isolated) return appendCopies(text, table, context);
       return throughGtm(
         `select ${columns.map(quoteIdent).join(', ')} from only ${fullName(table)}`,
       );
-    }, begin);
+    }, isolated);
   }
   return transaction.within(async () => {
     await lock();
+    checkTransitionTables(table, INSERTS, context.analyst().tables);
     const format = filename === undefined ? formatOf(options) : null;
     const hasCondition = statement.whereClause !== undefined;
     const { tables } = context.analyst();

@@ -12,6 +12,7 @@ import { inTurns, LONG_TEXT } from '../plan/turns.ts';
 import { runOn } from './answers.ts';
 import type { Context } from '../session/context.ts';
 import { close, describe, SYNC, withFormats, type Description } from '../session/exchange.ts';
+import type { Line } from '../session/line.ts';
 import { AnswerSoFar } from './old-map.ts';
 import { withValues } from './parameter.ts';
 import { builtInTypes, isUserType, type Prepared, type Request } from '../session/request.ts';
@@ -105,6 +106,7 @@ export abstract class Executor {
     if (this.view.lacksDefinitions && !(analysis.kind === 'define' && analysis.usesNoDefinitions))
       return this.view.catchUp().then(() => this.run(request));
     this.view.checkReadable(request.text, analysis.kind !== 'gtm');
+    if (request.isPrepared === true) this.view.checkPrepared(request.text);
     if (this.mayCopyRows(request, analysis)) this.view.checkArrays();
     if (analysis.kind === 'modes') return this.#setModes(request);
     if (analysis.kind === 'refused' && analysis.error instanceof Unread)
@@ -194,6 +196,11 @@ export abstract class Executor {
 
   /** Called before a savepoint and before a FunctionCall message, which execute() does not see. */
   async prepareTransaction(_writesOnGtm: boolean): Promise<void> {}
+
+  /** Has `run` answer a further Execute message for a portal that is open on a node. */
+  continuePortal(_line: Line, run: () => Promise<Buffer>): Promise<Buffer> {
+    return run();
+  }
 
   /** Translates the error of a statement or a commit for the client. */
   explain(error: unknown): unknown {

@@ -189,6 +189,19 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
       expect([await failure(run(sql)), await failure(run(sql))]).toEqual([REFUSED, REFUSED]);
     });
 
+    it('is refused in the later rows of a portal', async () => {
+      const late = 'begin if i = 1 then return 0; end if; return (select count(*) from t); end';
+      await run(hidden('f(i int) returns int8', late));
+      const raw = await RawSession.open(cluster.shards.port, { password: 'secret' });
+      onTestFinished(() => raw.end());
+      await raw.ask(query('begin'));
+      const sql = 'select f(i) from generate_series(1, 2) i';
+      expect(await raw.ask(parse('', sql), bind('p', ''), execute('p', 1), SYNC)).toBe(
+        '1 2 (0) s [T]',
+      );
+      expect(await raw.ask(execute('p', 1), SYNC)).toMatch(/0A000 \[E]$/);
+    });
+
     it('runs if it is harmless, also after DDL that has scanned the table', async () => {
       await run(`create function next(n int8 default nextval('s')) returns int8 language sql return n;
         alter table t alter n set default next(); create table child (id int references t on delete cascade);
@@ -453,6 +466,56 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
       '1 2 (0) (0) s [T]',
       expect.stringMatching(/^\(0\) \w/),
     ]);
+  });
+
+  it("refuses a portal that would see its transaction's later changes", async () => {
+    await run('create table t (id int); insert into t values (1)');
+    const raw = await RawSession.open(cluster.shards.port, { password: 'secret' });
+    onTestFinished(() => raw.end());
+    await raw.ask(query('begin'));
+    await raw.ask(parse('', 'select count(*) from t'), bind('p', ''), bind('q', ''), SYNC);
+    await raw.ask(query('table t'));
+    expect(await raw.ask(execute('p'), SYNC)).toBe('(1) SELECT_1 [T]');
+    await raw.ask(query('insert into t values (2)'));
+    expect(await raw.ask(execute('q'), SYNC)).toBe('0A000 [E]');
+  });
+
+  it('refuses a prepared statement whose text the present encoding would change', async () => {
+    const prepared = { name: 'e', text: "select length('é')" };
+    expect((await cluster.client.query(prepared)).rows).toEqual([{ length: 1 }]);
+    await run("set client_encoding = 'LATIN1'");
+    expect(await failure(cluster.client.query(prepared))).toBe(REFUSED);
+  });
+
+  describe('a statement-level trigger', () => {
+    const limited = (event: string): string =>
+      `create trigger limited after ${event} on t
+        referencing ${event === 'delete' ? 'old' : 'new'} table as changed execute function limited()`;
+    beforeEach(async () => {
+      await run(`create table r (id int primary key) distribute by replication; insert into r values (1);
+        create table t (id int, n serial, r int default 1 references r on delete cascade) distribute by modulo (id);
+        insert into t values (0), (1), (2);
+        create function limited() returns trigger language plpgsql as $$ begin
+          if (select count(*) from changed) not in (1, 2) then raise 'wrong number'; end if; return null; end $$`);
+    });
+
+    it.each([
+      ['insert', 'insert into t values (0), (1), (2)', REFUSED],
+      ['insert', 'insert into t select generate_series(1, 2000)', REFUSED],
+      ['insert', "copy t (id) from program 'seq 3'", REFUSED],
+      ['insert', 'insert into t values (0), (3), (6)', 'P0001'],
+      ['insert', 'insert into t values (0), (3)', undefined],
+      ['insert', 'insert into t (id) select id from r where false returning n', 'P0001'],
+      ['insert', 'update t set n = 0', undefined],
+      ['update', 'update t set n = 0', REFUSED],
+      ['update', 'update t set n = 0 where id = 1', undefined],
+      ['delete', 'delete from t', REFUSED],
+      ['delete', 'delete from r', REFUSED],
+      ['delete', 'update r set id = 1', undefined],
+    ])('for %s gets all rows of "%s", or that is refused', async (event, sql, code) => {
+      await run(limited(event));
+      expect(await failure(run(sql))).toBe(code);
+    });
   });
 
   it('groups by a primary key although a column cannot be compared', async () => {

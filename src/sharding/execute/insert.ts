@@ -28,9 +28,10 @@ import { prepareQuery } from './select.ts';
 import { SqlText } from '../plan/sql-text.ts';
 import { createStage } from './staging.ts';
 import { columnList, isIdentity, isReplicated, type Relation } from '../catalog/tables.ts';
-import { nameOf, parseStatement, walk } from '../plan/tree.ts';
+import { eventsOf, INSERTS, nameOf, parseStatement, walk } from '../plan/tree.ts';
 import { readRows, storeRows, storeStage, type NewRow, type NewRows } from './new-rows.ts';
 import { checkPrivileges, deniedColumns } from './stand-ins.ts';
+import { checkTransitionTables } from './statement-triggers.ts';
 
 /** The maximum number of expressions in one query to the gtm. */
 const ASKED_AT_ONCE = 1_000;
@@ -133,11 +134,13 @@ async function prepareRows(
         if (isIdentity(column))
           await gtm.run(`update ${stage} set ${quoteIdent(column.name)} = default`);
     // COPY is faster, but supports neither these clauses nor row security.
-    if (clauses === '' && !table.hasRowSecurity && parseTag(end).count > ASKED_AT_ONCE)
+    if (clauses === '' && !table.hasRowSecurity && parseTag(end).count > ASKED_AT_ONCE) {
+      checkTransitionTables(table, INSERTS, analyst.tables);
       return () =>
         changeTable(table, 'complete', context, async (one, inner) =>
           commandComplete(`INSERT 0 ${await storeStage(stage, one, denied, inner)}`),
         );
+    }
     found = await stagedRows(stage, table, context);
   }
   const insertion = {
@@ -149,13 +152,29 @@ async function prepareRows(
   };
   // No datanode is going to check them.
   if (found.rows.length === 0) await checkPrivileges(text, context);
-  const updates = statement.onConflictClause?.action === 'ONCONFLICT_UPDATE';
+  const events = eventsOf({ InsertStmt: statement });
+  const distribution = table.distribution!;
+  checkTransitionTables(table, events, analyst.tables, () =>
+    distribution.method === 'roundrobin'
+      ? Math.min(insertion.rows.length, distribution.nodes.length)
+      : new Set(insertion.rows.map(({ key }) => nodeOf(distribution, key))).size,
+  );
   return async (wanted, around) => {
-    if (insertion.rows.length === 0) return commandComplete('INSERT 0 0');
-    return changeTable(table, updates ? 'change' : 'insert', context, (one, inner, mustAgree) => {
-      checkFunctions(functions, mustAgree, context.analyst().tables);
-      return around(one, () => storeRows(one, insertion, wanted, inner));
-    });
+    if (insertion.rows.length === 0) {
+      if (table.triggers.length === 0) return commandComplete('INSERT 0 0');
+      // Statement-level triggers fire even without rows.
+      const nothing = `insert into ${insertion.target} select where false ${clauses}`;
+      return runOn(distribution.nodes[0]!, nothing, { ...wanted, maxRows: 0 }, context, true);
+    }
+    return changeTable(
+      table,
+      events === INSERTS ? 'insert' : 'change',
+      context,
+      (one, inner, mustAgree) => {
+        checkFunctions(functions, mustAgree, context.analyst().tables);
+        return around(one, () => storeRows(one, insertion, wanted, inner));
+      },
+    );
   };
 }
 

@@ -11,6 +11,7 @@ import { changeTable } from './copies.ts';
 import { asRefusal, guarded } from './guards.ts';
 import { needsOidsOfGtm, throughGtm } from './through-gtm.ts';
 import type { Context } from '../session/context.ts';
+import type { Line } from '../session/line.ts';
 import { withTimesOf } from './planner.ts';
 import { keysOf, type Analysis, type Effects } from '../plan/analysis.ts';
 import { runDirectly, runOn } from './answers.ts';
@@ -38,11 +39,14 @@ import { DEADLOCK } from '../session/interrupts.ts';
 import type { SessionView } from '../session/session-view.ts';
 import { OutdatedPlan } from './revalidation.ts';
 import { prepareQuery } from './select.ts';
+import { inOneSnapshot, notLast } from '../commit/one-snapshot.ts';
+import { readsGtmToo } from '../plan/plan.ts';
 import { beginIsolated, takesSnapshot } from '../commit/snapshot.ts';
 import { replaceParameters, SqlText } from '../plan/sql-text.ts';
 import { runStatement } from './statement.ts';
+import { checkTransitionTables } from './statement-triggers.ts';
 import { GTM } from '../nodes.ts';
-import { isHeldCursor, kindOf, locksRows, parseStatement } from '../plan/tree.ts';
+import { INSERTS, isHeldCursor, kindOf, locksRows, parseStatement } from '../plan/tree.ts';
 import { commitsItself, defersOnGtm, runCommitting, runDeferredTriggers } from './own-commits.ts';
 
 const ATTEMPTS = 5;
@@ -145,6 +149,8 @@ class PostgresExecutor extends Executor {
   #byKind(request: Request, analysis: Exclude<Statement, { kind: 'refused' }>): Promise<Buffer> {
     const { context } = this;
     if (analysis.kind === 'gtm') return this.#local(request, analysis);
+    if (analysis.kind === 'routed' || analysis.kind === 'planned')
+      this.view.checkSettings(request.sample ?? request.text);
     if (analysis.kind === 'execute') return this.#executePrepared(request, analysis.statement);
     if (analysis.kind === 'define') return this.#define(request);
     if (analysis.kind === 'cluster') return runClusterCommand(request, context);
@@ -195,6 +201,17 @@ class PostgresExecutor extends Executor {
     return timed === text ? null : rewritten(request, timed);
   }
 
+  /** The later rows of a portal may run code, like those of FETCH. */
+  override continuePortal(line: Line, run: () => Promise<Buffer>): Promise<Buffer> {
+    const { transaction } = this.context;
+    if (transaction.status !== 'T' || !transaction.has(line.node)) return run();
+    if (!this.view.analyst.tables.routines.hasCode) return run();
+    return guarded(this.context, () => {
+      transaction.onUse?.(line);
+      return run();
+    });
+  }
+
   override explain(error: unknown): unknown {
     return withCitusHint(asRefusal(error));
   }
@@ -240,6 +257,7 @@ class PostgresExecutor extends Executor {
   #local(request: Request, analysis: Extract<Statement, { kind: 'gtm' }>): Promise<Buffer> {
     const { context } = this;
     const { transaction } = context;
+    if (analysis.writes && !analysis.onlyDraws) transaction.changes += 1;
     const timed =
       analysis.time === null || transaction.status === 'I'
         ? request
@@ -291,15 +309,20 @@ class PostgresExecutor extends Executor {
     const { onFirstCopy, runsCode } = analysis;
     if (onFirstCopy === undefined || !canRunDirectly(request))
       return this.#planned(request, analysis);
-    const { table, changesRows } = onFirstCopy;
+    const { table, events } = onFirstCopy;
+    checkTransitionTables(table, events, this.view.analyst.tables);
     return context.transaction.within(async (isNew) => {
       await beginIsolated(context);
       const text = isNew ? request.text : withTimesOf(context, request.text);
       const run = (): Promise<Buffer> =>
-        changeTable(table, changesRows ? 'change' : 'insert', context, (first, inner, mustAgree) =>
-          mustAgree
-            ? this.#planned(request, analysis)
-            : runDirectly(first.distribution!.nodes[0]!, { ...request, text }, inner, true),
+        changeTable(
+          table,
+          events === INSERTS ? 'insert' : 'change',
+          context,
+          (first, inner, mustAgree) =>
+            mustAgree
+              ? this.#planned(request, analysis)
+              : runDirectly(first.distribution!.nodes[0]!, { ...request, text }, inner, true),
         );
       return runsCode ? guarded(context, run) : run();
     });
@@ -394,13 +417,21 @@ class PostgresExecutor extends Executor {
     const at = sql.find(0, 'for') + 1;
     if (isNew && sql.word(at - 3) !== 'with')
       throw new ClientError('25P01', 'DECLARE CURSOR can only be used in transaction blocks');
-    const query = await prepareQuery(sql.slice(at), this.context);
-    if (!runsNow) return runOn(GTM, `${sql.slice(0, at)} ${query}`, request, this.context, false);
     const name = sql.slice(1, 2);
     const head = `declare ${name} ${sql.find(2, 'binary') < at ? 'binary' : ''} scroll cursor with hold for`;
+    const declare = async (context: Context): Promise<Buffer> => {
+      const query = await prepareQuery(sql.slice(at), context);
+      const declaration = runsNow
+        ? `${head} with held as materialized (${query}) table held`
+        : `${sql.slice(0, at)} ${query}`;
+      return runOn(GTM, declaration, request, context, false);
+    };
+    const { analyst } = this.view;
+    const end = await (readsGtmToo(inspect(parseStatement(text), analyst), analyst)
+      ? inOneSnapshot(this.context, isNew, (inner) => declare(notLast(inner)))
+      : declare(this.context));
+    if (!runsNow) return end;
     const { backend: gtm } = await this.context.transaction.on(GTM);
-    const held = `${head} with held as materialized (${query}) table held`;
-    const end = await runOn(GTM, held, request, this.context, false);
     await gtm.run(`move all in ${name}; move absolute 0 in ${name}`);
     return end;
   }

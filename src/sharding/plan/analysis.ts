@@ -34,6 +34,7 @@ import { copiesOf, lockedBy } from './locked.ts';
 import { isTimeFunction, mentionsTime } from './time.ts';
 import { isReplicated, type Relation, type SearchPath, type Tables } from '../catalog/tables.ts';
 import {
+  eventsOf,
   isHeldCursor,
   kindOf,
   lastName,
@@ -99,7 +100,7 @@ export type Analysis =
   | (Effects & {
       kind: 'planned';
       /** Set if it changes a replicated table, and the first copy can execute it as it is. */
-      onFirstCopy?: { table: Relation; changesRows: boolean };
+      onFirstCopy?: { table: Relation; events: number };
     });
 
 /** Statements that affect only the session. They run on the gtm. */
@@ -401,14 +402,11 @@ export class Analyst {
     );
     const defaults = defaultsOf(statement, table).flatMap(callsIn);
     if (!isPlain || this.tables.routines.needGtm(defaults)) return null;
-    const changesRows =
-      !('InsertStmt' in statement) ||
-      statement.InsertStmt.onConflictClause?.action === 'ONCONFLICT_UPDATE';
     return {
       kind: 'planned',
       ...effects,
       misleading: misleadingPolicies(statement, relations.values(), true, this),
-      onFirstCopy: { table, changesRows },
+      onFirstCopy: { table, events: eventsOf(statement) },
     };
   }
 

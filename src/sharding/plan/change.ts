@@ -9,12 +9,14 @@ import { withDistinctNames } from './names.ts';
 import { levelOf } from './pins.ts';
 import type { Planner, WithParts } from './planner.ts';
 import { joinedByKey } from './scatter.ts';
-import { parseStatement, walk } from './tree.ts';
+import { eventsOf, parseStatement, walk } from './tree.ts';
 
 /** Each datanode executes the statement on its own rows. Rows of other nodes become a part of it. */
 export interface ChangePlan extends WithParts {
   kind: 'change';
   target: Relation;
+  /** As from eventsOf(). */
+  events: number;
   /** The datanodes that execute it. */
   nodes: readonly string[];
   /** Whether it takes several snapshots, which have to contain the same transactions. */
@@ -74,5 +76,14 @@ export async function planChange(
   for (const part of parts)
     if (part.nodes[0] === GTM) part.columns = await planner.headingOf(part.query, true);
   const hasSteps = parts.length > 0 || nodes.length > 1;
-  return { kind: 'change', source, text, parts, target, nodes, hasSteps };
+  return {
+    kind: 'change',
+    source,
+    text,
+    parts,
+    target,
+    events: eventsOf(statement),
+    nodes,
+    hasSteps,
+  };
 }

@@ -199,11 +199,14 @@ function useOfDomains(
     );
     isNeeded ||= lost.includes(name) || (!isCast && name === 'pg_typeof');
   });
-  if (isNeeded) return 'needed';
-  const callsUsers = functionsIn(trees, tables).some(
-    (name) => tables.routines.named(name).length > 0,
-  );
-  return callsUsers || queries.some((one) => /\barray/i.test(one)) ? 'wanted' : 'unused';
+  const { routines } = tables;
+  // A polymorphic function passes the type on to those that it calls.
+  const called = routines.reachedFrom(functionsIn(trees, tables));
+  const ofUsers = called.flatMap((name) => routines.named(name));
+  // Any type of a user may be a domain between the column's and the base type, or an array of one.
+  const hasUserTypes = ofUsers.some(({ types = [] }) => types.length > 0);
+  if (isNeeded || called.includes('pg_typeof') || hasUserTypes) return 'needed';
+  return ofUsers.length > 0 || queries.some((one) => /\barray/i.test(one)) ? 'wanted' : 'unused';
 }
 
 /** Returns a superset of the column names that a query uses, or null if it may use any column. */

@@ -247,6 +247,9 @@ function checkPolicies(table: Relation, { tables, path }: Scope): void {
     );
 }
 
+/** No server lists custom settings, so such a setting could stay on its datanode. */
+const SETS_COMPUTED = /\bset_config"?\s*\((?!\s*'+[^'\\]+'+\s*(?:::\s*\w+\s*)?,)/i;
+
 /** Checks the rules, triggers, constraints and defaults that run when a table's rows change. */
 function checkTarget(target: Relation, tables: Tables): void {
   if (target.kind !== 'local' && target.definition !== null)
@@ -263,6 +266,11 @@ function checkTarget(target: Relation, tables: Tables): void {
     const expressions = [...checks, ...columns.map((column) => column.default ?? '')];
     routines.check([...triggers, ...expressions.flatMap(callsIn)]);
     if (distribution === null) continue;
+    if (SETS_COMPUTED.test(routines.codeOf([...triggers, ...checks.flatMap(callsIn)])))
+      throw notSupported(
+        `a trigger or constraint of table "${name}" cannot change a setting whose name it computes`,
+        'Write the name of the setting as a constant in set_config().',
+      );
     const key = distribution.column?.replaceAll(/\W/g, '.');
     const assignsKey = new RegExp(
       String.raw`(?:;|\b(?:begin|then|else|loop))\s*new(?:\s*\.\s*"?${key}"?)?\s*:?=|\binto\b[^;]*\bnew(?:\s*\.\s*"?${key}\b|\b(?!\s*\.))`,

@@ -9,7 +9,7 @@ import { isReplicated, type Relation } from '../catalog/tables.ts';
 import { notSupported } from '../nodes.ts';
 import { checkFunctions, planChange, type ChangePlan } from './change.ts';
 import { withClockInCasts } from './clock-words.ts';
-import { inspect, nodesWithCopies, type Scope } from './inspect.ts';
+import { inspect, nodesWithCopies, type Inspection, type Scope } from './inspect.ts';
 import { planLocking, type LockingPlan } from './locking.ts';
 import { withDistinctNames } from './names.ts';
 import { planOnce } from './once.ts';
@@ -73,23 +73,30 @@ export async function planStatement(original: string, planner: Planner): Promise
     });
   if (isChange) return planChange(text, planner);
   const found = inspect(statement, scope);
-  const relations = [...found.relations.values()];
-  const isData = ({ kind, schema, name }: Relation): boolean =>
-    kind === 'local' && (!NO_SHARED_DATA.test(schema) || name.startsWith('pg_largeobject'));
-  const readsDatanodes = relations.some(({ kind }) => kind !== 'local');
-  const readsGtm = readsDatanodes && relations.some(isData);
+  const readsGtm = readsGtmToo(found, scope);
   if (target !== null && 'InsertStmt' in statement) {
     const clauses = planClauses(statement.InsertStmt, target, scope);
     return {
       kind: 'insert',
       text,
       target,
-      readsTables: relations.length > 1 || found.functions.includes(TEMPORARY),
+      readsTables: found.relations.size > 1 || found.functions.includes(TEMPORARY),
       ...clauses,
       readsGtm,
     };
   }
   return { ...(await planQuery(text, planner)), readsGtm };
+}
+
+/** Whether a statement reads shared data of the gtm beside rows of datanodes. */
+export function readsGtmToo({ relations, functions }: Inspection, { tables }: Scope): boolean {
+  const all = [...relations.values()];
+  const isData = ({ kind, schema, name }: Relation): boolean =>
+    kind === 'local' && (!NO_SHARED_DATA.test(schema) || name.startsWith('pg_largeobject'));
+  return (
+    all.some(({ kind }) => kind !== 'local') &&
+    (all.some(isData) || tables.routines.reachedFrom(functions).includes('lo_get'))
+  );
 }
 
 /** Writes out the defaults that SET assigns, if they call now() or a relative. */

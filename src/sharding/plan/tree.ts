@@ -149,3 +149,15 @@ export function tryParse(text: string): Node | null | undefined {
     return null;
   }
 }
+
+/** TRIGGER_TYPE_INSERT and the like, from PostgreSQL's catalog/pg_trigger.h. */
+export const INSERTS = 4;
+export const DELETES = 8;
+export const UPDATES = 16;
+
+/** Returns the sum of the events for which an INSERT, UPDATE or DELETE fires the triggers of its table. */
+export function eventsOf(statement: Node): number {
+  if (!('InsertStmt' in statement)) return 'DeleteStmt' in statement ? DELETES : UPDATES;
+  const updates = statement.InsertStmt.onConflictClause?.action === 'ONCONFLICT_UPDATE';
+  return updates ? INSERTS | UPDATES : INSERTS;
+}

@@ -10,6 +10,7 @@ import {
   settingsIn,
   withSettings,
 } from '../../router/session/session-state.ts';
+import { notSupported, onAll } from '../nodes.ts';
 
 type Settings = Record<string, string>;
 /** Null stands for RESET. */
@@ -45,12 +46,16 @@ export class DatanodeSettings {
   /** Those on which such statements have run in the transaction. Triggers may follow at its commit. */
   readonly #sources = new Map<Backend, Source | null>();
 
+  /** Whether stored code may read a setting. */
+  #isRead: (name: string) => boolean = () => false;
+
   get hasChanged(): boolean {
     return this.#sources.size > 0 && [...this.#sources.values()].some(Boolean);
   }
 
   /** To be called before a statement that may change settings. */
-  watch(names: Iterable<string>): void {
+  watch(names: Iterable<string>, isRead: (name: string) => boolean): void {
+    this.#isRead = isRead;
     for (const name of names) this.#names.add(name);
     this.#used ??= new Set();
   }
@@ -67,7 +72,10 @@ export class DatanodeSettings {
     return used;
   }
 
-  /** Returns what a statement within a transaction has changed on these connections. */
+  /**
+   * Returns what a statement within a transaction has changed on these connections.
+   * @throws ClientError 0A000 if the changes of several datanodes conflict
+   */
   async afterStatement(used: readonly Backend[]): Promise<Changes> {
     const found = used.map(async (backend) => {
       const before = backend.state?.settings ?? {};
@@ -79,7 +87,45 @@ export class DatanodeSettings {
         source.values.set(name, (source.values.get(name) ?? new Set()).add(value || null));
       return changes;
     });
-    return new Map((await Promise.all(found)).flat());
+    return this.#merged(await Promise.all(found));
+  }
+
+  /**
+   * Finds the conflicts that would otherwise show only after the commit: those of a statement outside a
+   * transaction block, and of deferred triggers, which it fires.
+   * @returns undefined if there is nothing to wait for
+   * @throws like afterStatement()
+   */
+  beforeCommit(): Promise<void> | undefined {
+    if ((this.#used?.size ?? 0) + this.#sources.size < 2) return undefined;
+    const open = [...new Set([...(this.#used ?? []), ...this.#sources.keys()])].filter(
+      ({ status, closed, state }) => status === 'T' && !closed && state !== null,
+    );
+    if (open.length < 2) return undefined;
+    const found = open.map(async (backend) => {
+      const before = backend.state!.settings;
+      await backend.run('set constraints all immediate');
+      const changes = changesBetween(before, await this.#read(backend, before));
+      return changes.filter(([name]) => !OWN.test(name));
+    });
+    return onAll(found).then((changes) => void this.#merged(changes));
+  }
+
+  /**
+   * @param found the changes of each datanode
+   * @throws ClientError if the result could be another if the code had run in one process
+   */
+  #merged(found: readonly (readonly [string, string | null][])[]): Changes {
+    const merged: Changes = new Map();
+    for (const [name, value] of found.flat()) {
+      if (merged.has(name) && (merged.get(name) !== value || this.#isRead(name)))
+        throw notSupported(
+          `stored code cannot change setting "${name}" on several datanodes at once`,
+          'Use SET, or send a statement for each value of the distribution column.',
+        );
+      merged.set(name, value);
+    }
+    return merged;
   }
 
   /** Forgets the changes that the gtm does not have any more. */

@@ -3,6 +3,7 @@
  * The node for a statement can depend on its parameters, so only Execute reaches a datanode. The
  * gtm checks and describes statements, because it has the definitions of all tables.
  */
+import { traitsOf } from '../../router/sql/statement.ts';
 import { bindComplete, noData, parseComplete } from '../../wire/backend.ts';
 import { int16, int32, message } from '../../wire/buffer.ts';
 import { ClientError } from '../../wire/server.ts';
@@ -26,7 +27,7 @@ import type { Analysis, Analyst } from '../plan/analysis.ts';
 import { dependsOnChange } from '../plan/dependencies.ts';
 import { readClusterCommand } from '../plan/syntax.ts';
 import { LONG_TEXT } from '../plan/turns.ts';
-import { GTM } from '../nodes.ts';
+import { GTM, notSupported } from '../nodes.ts';
 
 const PORTAL = 'P'.charCodeAt(0);
 const nameAt = ({ payload }: Message, at: number): string =>
@@ -64,8 +65,8 @@ interface Unnamed {
 export class ExtendedProtocol {
   readonly #context: Context;
   readonly #executor: Executor;
-  /** The portals that have been bound, but not executed yet. */
-  readonly #bound = new Map<string, Bound>();
+  /** The portals that have been bound, but not executed yet, with Transaction.changes at that time. */
+  readonly #bound = new Map<string, Bound & { changes: number }>();
   /** It is rarely used again, so the gtm describes it only then. */
   #unnamed: Unnamed | null = null;
 
@@ -142,7 +143,7 @@ export class ExtendedProtocol {
       const bound = readBind(one, prepared);
       this.#refuseIfFailed(bound.statement);
       await this.#takeSnapshot(bound.statement);
-      this.#bound.set(nameAt(one, 0), bound);
+      this.#bound.set(nameAt(one, 0), { ...bound, changes: this.#context.transaction.changes });
       return bindComplete();
     }
     if (one.type === 'E' || one.payload[0] === PORTAL) return this.#onPortal(one);
@@ -166,9 +167,17 @@ export class ExtendedProtocol {
     if (bound !== undefined && one.type === 'D')
       return withFormats(await this.#describe(bound.statement), bound.formats) ?? noData();
     this.#bound.delete(name);
-    if (bound !== undefined)
-      return one.type === 'E' ? this.#executor.run(extendedRequest(bound, [one])) : message('3');
     const { transaction } = this.#context;
+    if (bound !== undefined) {
+      if (one.type !== 'E') return message('3');
+      // PostgreSQL takes the snapshot of a query at Bind, and a coordinator can do that only now.
+      if (bound.changes !== transaction.changes && this.#readsRows(bound.statement))
+        throw notSupported(
+          'a transaction cannot change rows between the Bind and the first Execute of a query',
+          'Fetch the first row before the change, or use DECLARE.',
+        );
+      return this.#executor.run(extendedRequest(bound, [one]));
+    }
     // A portal that Execute has not left open can only be a cursor, and cursors are on the gtm.
     const { node, portal } = transaction.portals.get(name) ?? { node: GTM, portal: name };
     const line = await transaction.reach(node);
@@ -182,7 +191,9 @@ export class ExtendedProtocol {
       one.type === 'D'
         ? Buffer.from(`P${portal}\0`)
         : Buffer.concat([Buffer.from(portal), one.payload.subarray(-5)]);
-    return line.pass({ bytes: Buffer.concat([encode({ ...one, payload }), SYNC]), dues: ['sync'] });
+    const bytes = Buffer.concat([encode({ ...one, payload }), SYNC]);
+    const run = (): Promise<Buffer> => line.pass({ bytes, dues: ['sync'] });
+    return one.type === 'E' ? this.#executor.continuePortal(line, run) : run();
   }
 
   /** In PostgreSQL, Parse and Bind take the snapshot of an isolated transaction, too. */
@@ -191,6 +202,11 @@ export class ExtendedProtocol {
     if (!transaction.awaitsSnapshot) return;
     transaction.beginStatement();
     await this.#executor.takeSnapshot(text);
+  }
+
+  #readsRows({ text }: Prepared): boolean {
+    const { reads, relations } = traitsOf(text);
+    return reads && relations.length > 0 && this.#context.transaction.status === 'T';
   }
 
   #refuseIfFailed(statement: Prepared): void {

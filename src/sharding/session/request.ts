@@ -28,6 +28,8 @@ export interface Outgoing {
 
 export interface Request extends Wanted {
   text: string;
+  /** Whether the client has sent the text earlier, under other settings perhaps. */
+  isPrepared?: boolean;
   /** Set for an INSERT with many rows: a short statement that has the same analysis. */
   sample?: string | undefined;
   parameters: readonly Parameter[];
@@ -188,6 +190,7 @@ export function extendedRequest(
     parameters.every(({ format }, i) => format === 0 || !isUserType(types[i] ?? 0));
   return {
     text,
+    isPrepared: !has(messages, 'P'),
     types,
     columns,
     portal,

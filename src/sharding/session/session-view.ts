@@ -25,7 +25,7 @@ import { GTM, notSupported } from '../nodes.ts';
 import type { SearchPath, Tables } from '../catalog/tables.ts';
 import type { Transaction } from '../commit/transaction.ts';
 import type { Request } from './request.ts';
-import { SettingNames } from './setting-names.ts';
+import { isRead, SettingNames } from './setting-names.ts';
 import { LIMITS, type Limit, type TimeLimits } from './time-limits.ts';
 import { MAP_SETTING } from '../catalog/datanode.sql.ts';
 
@@ -72,6 +72,8 @@ export class SessionView {
   isListening = false;
   /** Whether client_min_messages lets notices through. */
   showsNotices = true;
+  /** Whether a rollback may have changed a setting, of which the client has not been told yet. */
+  mayHaveReverted = false;
   /** The time limits in milliseconds that are set, or have been at some time. */
   readonly limits: Partial<Record<Limit, number>> = {};
   readonly #database: Database;
@@ -182,6 +184,11 @@ export class SessionView {
       throw notSupported('standard_conforming_strings = off is not supported in a sharded cluster');
   }
 
+  /** @throws ClientError if a server might not read the text of a prepared statement as it did at first */
+  checkPrepared(text: string): void {
+    if (!this.#usesUtf8 && /\P{ASCII}/u.test(text)) this.checkReadable(text, true);
+  }
+
   /** @throws ClientError if rows cannot travel between nodes, which they do as arrays */
   checkArrays(): void {
     if (!this.#hasArrayNulls)
@@ -231,11 +238,15 @@ export class SessionView {
       this.changed();
     };
     note();
+    if (traits.discards) names.discarded();
     // DDL runs on the gtm, too.
     if (/^(?:routed|planned|execute)$/.test(analysis.kind)) {
       this.mayLackSettings(request);
-      datanodeSettings.watch(names.names);
+      datanodeSettings.watch(names.names, (name) => isRead(name, this.analyst.tables));
     }
+    if (traits.relations.length > 0) names.mayComeFromRows(found);
+    if (transaction.status !== 'I' && analysis.kind !== 'define')
+      transaction.beforeTriggers = () => this.#prepareTriggers();
     const end = await run(
       traits.leavesState || found.some((one) => 'showsChange' in one && one.showsChange),
     )
@@ -247,6 +258,20 @@ export class SessionView {
     const used = datanodeSettings.unwatch();
     if (transaction.status === 'T') await this.#adopt(await datanodeSettings.afterStatement(used));
     return end;
+  }
+
+  /** Deferred triggers get the settings that have changed since their statements. */
+  async #prepareTriggers(): Promise<void> {
+    const transaction = this.#transaction;
+    const written = transaction.writtenDatanodes;
+    if (written.length === 0 || !this.analyst.tables.hasDeferredTriggers) return;
+    if (this.isStale) await this.refresh();
+    for (const { node } of written) await transaction.reach(node);
+  }
+
+  /** @throws ClientError if a statement for datanodes may read a setting that they lack */
+  checkSettings(text: string): void {
+    this.#customSettings.checkReads(text, this.analyst);
   }
 
   /** Empty if the statement cannot change a setting. */
@@ -296,6 +321,7 @@ export class SessionView {
   /** To be called after ROLLBACK TO SAVEPOINT. */
   rolledBack(): void {
     this.#isStale ||= this.#isProvisional;
+    this.mayHaveReverted ||= this.#isProvisional;
     this.#lacking = this.#defined;
   }
 
@@ -378,6 +404,7 @@ export class SessionView {
       if (this.#defined !== null) await this.#database.announce(this.#defined);
       this.#uncommitted = this.#defined = this.#lacking = null;
       this.#isProvisional = false;
+      this.#customSettings.transactionEnded();
       await this.#adopt(await datanodeSettings.afterTransaction());
     }
     const shared = this.#database.tables;

@@ -371,6 +371,7 @@ export class Session implements ClientSession, Waiting {
       const isOwed = this.#owesParameters && this.#transaction.status === 'I';
       if (endsRequest && (isOwed || this.#view.hasPendingChanges))
         end = await this.#afterChanges(end);
+      else if (endsRequest && this.#view.mayHaveReverted) end = this.#withParameters(end);
       if (this.#notifiedBytes > 0) end = Buffer.concat([end].concat(this.#notifications.splice(0)));
       this.#notifiedBytes = 0;
       client.flush(end, endsRequest ? READY[this.#transaction.status] : NOTHING);
@@ -484,13 +485,20 @@ export class Session implements ClientSession, Waiting {
   async #afterChanges(answer: Buffer): Promise<Buffer> {
     try {
       await this.#view.refresh();
-      const { parameters } = (await this.#transaction.reach(GTM)).backend;
+      await this.#transaction.reach(GTM);
       this.#owesParameters = false;
-      return Buffer.concat([answer, ...[...parameters].map((one) => parameterStatus(...one))]);
+      return this.#withParameters(answer);
     } catch {
       // The outcome of the statement stands. The next statement tries again and reports the error.
       return answer;
     }
+  }
+
+  /** Drivers read and write values according to these settings. */
+  #withParameters(answer: Buffer): Buffer {
+    const parameters = [...(this.#connections.gtm?.parameters ?? [])];
+    this.#view.mayHaveReverted = false;
+    return Buffer.concat([answer, ...parameters.map((one) => parameterStatus(...one))]);
   }
 
   /** Rolls back what the failed statement began, and returns the client's error. */

@@ -1,8 +1,10 @@
 /** Tests that all nodes have a session's settings, whatever has changed them. */
 import type { Client } from 'pg';
-import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, expect, it, onTestFinished } from 'vitest';
+import { RawSession } from '../../router/testing/raw-session.ts';
 import { failure, value } from '../../router/testing/test-router.ts';
 import { suiteVersions } from '../../wal/testing/postgres.ts';
+import { query } from '../../wire/frontend.ts';
 import { describeEngines } from '../testing/engines.ts';
 import { TestShards } from '../testing/test-shards.ts';
 
@@ -26,6 +28,14 @@ const TRIGGERS = [
   'create table later (like now) distribute by hash (id)',
   'create trigger fires after insert on now for each row execute function fires()',
   'create constraint trigger fires after insert on later initially deferred for each row execute function fires()',
+  `create function counts() returns trigger language plpgsql as $$ begin
+    perform set_config('app.n', current_setting('app.n') || '+', false); return null; end $$`,
+  'create table counted (id int) distribute by modulo (id)',
+  'create trigger counts after insert on counted for each row execute function counts()',
+  `create function needs() returns trigger language plpgsql as $$ begin
+    if current_setting('app.n') <> 'yes' then raise 'no'; end if; return null; end $$`,
+  'create table checked (id int) distribute by modulo (id)',
+  'create constraint trigger needs after insert on checked initially deferred for each row execute function needs()',
 ];
 
 describeEngines(suiteVersions(18), (engine, version) => {
@@ -105,6 +115,19 @@ describeEngines(suiteVersions(18), (engine, version) => {
     expect(await similar()).toBe(0);
   });
 
+  it.each(['select 1', 'select 1 / 0'])(
+    'tells the driver what ROLLBACK TO restores after %s',
+    async (sql) => {
+      const raw = await RawSession.open(shards.port, { password: 'secret' });
+      onTestFinished(() => raw.end());
+      await raw.ask(query("set datestyle = 'sql, mdy'"));
+      await raw.ask(query("begin; savepoint a; set datestyle = 'sql, dmy'"));
+      await raw.ask(query(sql));
+      await raw.ask(query('rollback to a'));
+      expect(raw.parameters.get('DateStyle')).toBe('SQL, MDY');
+    },
+  );
+
   it('shows no session what another one has set on the datanodes', async () => {
     await shareConnection(`select ${engine === 'citus' ? 'lowered(id)' : 'set_limit(0.1)'} from t`);
     expect(await similar()).toBe(0);
@@ -134,6 +157,61 @@ describeEngines(suiteVersions(18), (engine, version) => {
     await run(['begin', `insert into ${table} values (1, 'block', false)`, 'select 1', 'commit']);
     await shareConnection();
     expect(await everywhere('app.a')).toEqual(['block']);
+  });
+
+  it.each([
+    ['alone', [], []],
+    ['in a block', ['begin'], ['commit']],
+  ])('lets no value of a setting win over that of another datanode (%s)', async (_, begin, end) => {
+    const attempt = async (sql: string): Promise<string | undefined> => {
+      const code = await failure(run([...begin, sql, ...end]));
+      await client.query('rollback');
+      return code;
+    };
+    for (const table of ['now', 'later']) {
+      const fill = (a: string): string =>
+        `insert into ${table} select i, ${a}, false from generate_series(101, 108) i`;
+      expect(await attempt(fill('i::text'))).toBe('0A000');
+      expect(await value(client, `select count(*)::int from ${table} where id > 100`)).toBe(0);
+      expect(await attempt(fill(`'${table}'`))).toBeUndefined();
+      expect(await everywhere('app.a')).toEqual([table]);
+      await client.query(`delete from ${table} where id > 100`);
+    }
+    await client.query("set app.n = ''");
+    expect(await attempt('insert into counted values (0), (1)')).toBe('0A000');
+    expect(await attempt('insert into counted values (0), (2)')).toBeUndefined();
+    expect(await everywhere('app.n')).toEqual(['++']);
+  });
+
+  it.each([
+    ['no', 'yes', undefined],
+    ['yes', 'no', 'P0001'],
+  ])('gives a deferred trigger a setting that goes from %s to %s', async (first, last, code) => {
+    await run([`set app.n = '${first}'`, 'begin', 'insert into checked values (0), (1)']);
+    expect(await failure(run([`set local app.n = '${last}'`, 'commit']))).toBe(code);
+  });
+
+  it('refuses to read a setting whose name is only in rows', async () => {
+    const read = "select current_setting('app.' || name, true) from t where id = 1";
+    const set = (isLocal: boolean): string =>
+      `select set_config('app.' || name, 'x', ${isLocal}) from t where id = 2`;
+    await run(['begin', set(true)]);
+    expect(await failure(client.query(read))).toBe('0A000');
+    await run(['rollback', read, set(false)]);
+    expect(await failure(client.query(read))).toBe('0A000');
+    expect(await value(client, "select current_setting('app.hello') from t where id = 1")).toBe(
+      'x',
+    );
+    await run(['discard all', read]);
+  });
+
+  it('refuses a trigger that computes the name of a setting', async () => {
+    await run([
+      'begin',
+      `create or replace function fires() returns trigger language plpgsql as
+        $$ begin perform set_config('app.' || new.a, 'x', false); return null; end $$`,
+    ]);
+    expect(await failure(client.query("insert into now values (1, 'a')"))).toBe('0A000');
   });
 
   it.each([

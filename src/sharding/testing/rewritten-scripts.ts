@@ -226,6 +226,7 @@ export const REWRITTEN: Record<string, string> = {
     alter domain d add check (value > 0) not valid
     select t.k::d, x::d, pg_typeof(x), kind(x) from t join u on x = k where u.id < 3
     select count(distinct x) from u
+    select kind(x), rank() over (order by id) from u -- 0A000
     select x::d, rank() over (order by id) from u -- 0A000`,
   'subqueries that lock rows': `${TABLES}
     update t set v = 'b' where exists (select from r where r.k = t.k and r.v = 'one' for share) returning id
