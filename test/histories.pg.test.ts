@@ -9,15 +9,15 @@ import { EVERYTHING } from './support/versions.ts';
 
 const operations = EVERYTHING ? 150 : 20;
 
-/** Each pass kills one primary, if any. Returns the findings, and the number of kills. */
-async function play(stage: Stage, wanted: number): Promise<[string[], number]> {
+/** Runs whole passes until each victim has been killed. Returns the findings, and the number of kills. */
+async function play(stage: Stage): Promise<[string[], number]> {
   const found: string[] = [];
-  let [passes, kills] = [0, 0];
+  let kills = 0;
   for await (const round of rounds(stage, { workloads: WORKLOADS, seed: SEED, operations })) {
     for (const { workload, findings } of round.results)
       found.push(...findings.map(({ check, message }) => `${workload}: ${check}: ${message}`));
     if (round.kill !== null) kills += 1;
-    if (round.endsPass && (passes += 1) === wanted) break;
+    if (round.endsPass && kills >= stage.victims.length) break;
   }
   return [found, kills];
 }
@@ -25,10 +25,10 @@ async function play(stage: Stage, wanted: number): Promise<[string[], number]> {
 test('the histories of a cluster are right, also while each primary is killed', async () => {
   onTestFinished(cleanUpAll);
   const stage = await shardedStage(await TestCluster.open(), 'postgres', GROUPS);
-  expect(await play(stage, GROUPS.length)).toEqual([[], GROUPS.length]);
+  expect(await play(stage)).toEqual([[], GROUPS.length]);
 }, 900_000);
 
 test('the checks find nothing in the histories of one plain server', async () => {
   onTestFinished(cleanUpAll);
-  expect(await play(await plainStage(), 1)).toEqual([[], 0]);
+  expect(await play(await plainStage())).toEqual([[], 0]);
 });

@@ -28,7 +28,7 @@ export interface Finding {
   message: string;
 }
 
-/** The code of an error that has ended the connection without a SQLSTATE. */
+/** The code of an error that has ended the connection without a SQLSTATE, or because its server has stopped. */
 export const LOST = 'lost connection';
 /** The errors that the death of a server may cause. */
 export const AFTER_KILL = ['40001', '08007', LOST];

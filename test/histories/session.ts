@@ -6,6 +6,7 @@ import { LOST, SILENCE, type Operation, type Span } from './history.ts';
 
 /** A statement that takes longer has hung: a failover takes seconds. */
 const ANSWER_MS = 60_000;
+const ADMIN_SHUTDOWN = '57P01';
 
 let clock = 0;
 /** All sessions are in this process, so a counter orders their requests and answers exactly. */
@@ -127,7 +128,9 @@ export class Session<Facts> {
       const isLost = !this.connection.isOpen;
       if (!isLost && !(error instanceof DatabaseError)) throw error;
       const other = message.includes('timeout') ? SILENCE : LOST;
-      const code = error instanceof DatabaseError ? error.code! : other;
+      const state = error instanceof DatabaseError ? error.code! : other;
+      // A server that is killed may say so first, and a session that listens ends with it.
+      const code = isLost && state === ADMIN_SHUTDOWN ? LOST : state;
       operation.error = { code, message };
       if (operation.outcome === 'committed')
         operation.outcome = isLost || code === '08007' ? 'unknown' : 'failed';
