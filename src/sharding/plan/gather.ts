@@ -51,7 +51,7 @@ export function gather(
       [...relations].filter(([node, one]) => needsOwner(one) || !isThere(view ? {} : node, one)),
     );
     if (copied.size > 0) {
-      checkCopies(tree, copied);
+      checkCopies(tree, copied, scope.tables);
       checkSystemColumns(text, tree, scope, true);
     }
     const needs = fieldCallsIn(tree, scope.tables).length > 0 ? null : needsOf(tree, relations);
@@ -162,14 +162,30 @@ function inPlaceOf(
     : sql.replacement(from, to, subquery);
 }
 
-function checkCopies(tree: Node, copied: Relations): void {
+function checkCopies(tree: Node, copied: Relations, { routines }: Tables): void {
   const refuse = (what: string): never => {
     throw notSupported(
       `${what} is not supported in a statement that copies rows between nodes`,
       'Compare the distribution column with a constant, or join tables on their distribution columns.',
     );
   };
+  const isWholeRow = (argument: Node): boolean => {
+    const [name, more] = 'ColumnRef' in argument ? argument.ColumnRef.fields! : [];
+    if (name === undefined || (more !== undefined && !('A_Star' in more))) return false;
+    const hasColumn = ({ columns }: Relation): boolean =>
+      more === undefined && columns.some((one) => one.name === nameOf(name));
+    return (
+      copied.keys().some(({ alias, relname }) => (alias?.aliasname ?? relname) === nameOf(name)) &&
+      !copied.values().some(hasColumn)
+    );
+  };
   walk([tree], (kind, fields) => {
+    if (kind === 'FuncCall' && (fields as FuncCall).args?.some(isWholeRow)) {
+      // The rows of a copy have the type record.
+      const called = lastName((fields as FuncCall).funcname);
+      if (called === 'pg_typeof' || routines.named(called).length > 1)
+        refuse(`a whole row as an argument of ${called}`);
+    }
     if (kind === 'LockingClause') refuse('FOR UPDATE or FOR SHARE');
     if (kind === 'RangeTableSample') refuse('TABLESAMPLE');
     if (CHANGES.has(kind) && copied.has(fields['relation'] as RangeVar))

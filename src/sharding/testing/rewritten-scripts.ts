@@ -220,6 +220,12 @@ export const REWRITTEN: Record<string, string> = {
     insert into mine values (9), (-9); set constraints all immediate -- 0A000
     insert into mine values (2), (-2); set constraints all immediate
     table mine; table t`,
+  'the type of a copied row': `${TABLES}
+    create function kind(t) returns text return 'row'; create function kind(anyelement) returns text language sql as $$ select 'any' $$
+    select kind(t), pg_typeof(t) from t where id = 1
+    select to_json(t), kind(id), pg_typeof(t.id), rank() over (order by id) from t
+    select pg_typeof(t), rank() over (order by id) from t -- 0A000
+    select kind(x.*), rank() over (order by id) from t x -- 0A000`,
   'a domain with a constraint that is NOT VALID': `${TABLES}
     create domain d as int; create table u (id int, x d); insert into u values (1, 1), (2, 2), (3, -1)
     create function kind(d) returns text return 'domain'; create function kind(int) returns text return 'integer'
