@@ -39,12 +39,11 @@ describeEngines([EMBEDDED_18], (engine, version) => {
 
   beforeAll(async () => {
     cluster = await TestCluster.open();
-    const archive = `archive: ${join(cluster.folder, 'backups')}\n    `;
     // With a single agent, no lease expires on a busy machine.
     const manifest = shardedManifest({ version, firstPort: cluster.firstPort })
       .replace(/ {2}h2:.*\n/, '')
       .replace('host: h2', 'host: h1')
-      .replace('sharding: {', `${archive}sharding: { engine: ${engine},`);
+      .replace('sharding: {', `sharding: { engine: ${engine},`);
     await cluster.up(manifest);
     await runAt(await cluster.uri(), `create database ${quoteIdent(DATABASE)}`);
     uri = await cluster.uri('--db', DATABASE);
@@ -156,11 +155,12 @@ describeEngines([EMBEDDED_18], (engine, version) => {
       'create table notes (id int)',
       'insert into notes values (1), (2), (3)',
     );
-    await cluster.must('backup');
+    await cluster.must('add', 'backup', join(cluster.folder, 'backups'));
     await runAt(await cluster.uri(), 'insert into notes values (4)');
     await openView(page, 'storage');
-    await expect.poll(sentence).toBe('No further moment can be marked');
-    await page.getByText(/^One backup can be restored/).waitFor();
+    await expect.poll(sentence).toMatch(/^The cluster can be restored from/);
+    await page.getByTitle('Choose the moment').click();
+    await page.getByText('from the backup that ended at').waitFor();
     expect(await page.locator('.mistakes').count()).toBe(0);
     expect(await accessibilityFaults(page)).toEqual([]);
     const shown = await page.locator('.restore .command code').innerText();

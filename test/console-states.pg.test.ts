@@ -27,6 +27,7 @@ const shown = (): Promise<string | null> => page.locator('main').getAttribute('d
 beforeAll(async () => {
   cluster = await TestCluster.open();
   await cluster.up(shopManifest(cluster));
+  await cluster.must('backup');
   browser = await TestBrowser.open();
   page = await browser.login(cluster, { args: ['--host', 'h1'] });
 });

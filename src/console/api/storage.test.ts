@@ -178,7 +178,7 @@ test('quotes the commands, and names the backup where a restore would not find i
   const damaged = { ...backups, window: { ...window, damaged: ['a is damaged'] } };
   expect(commandsFor(damaged, plan(60_000) as Way).asNew).toMatch(/^pgorbit restore c --as/);
   expect(commandsFor({ ...backups, isSharded: true }, plan(10_500) as Way).asNew).toMatch(
-    /^pgorbit restore a .* --cluster shop$/,
+    /^pgorbit restore a .* --cluster shop --at end$/,
   );
   expect(commandsFor({ ...backups, isSharded: true }, plan(60_000) as Way).asNew).toContain(
     `--cluster shop --at '${writeMoment(60_000)}'`,

@@ -204,11 +204,9 @@ export function commandsFor(
     'restore',
     (to === 'backup' || window.damaged.length > 0) && backup.label,
   ];
-  const target = isSharded
-    ? to === 'moment'
-      ? ['--at', moment]
-      : []
-    : ['--group', group, '--at', to === 'moment' ? moment : backup.stopLsn];
+  // Without a target, a sharded cluster would be restored to its last mark.
+  const end = isSharded ? 'end' : backup.stopLsn;
+  const target = [...(isSharded ? [] : ['--group', group]), '--at', to === 'moment' ? moment : end];
   const source = [
     '--repo',
     window.repository,
