@@ -8,7 +8,8 @@ import { StateTracker } from './state-tracker.ts';
 
 const ROOT = { user: 'root', password: 'root' };
 const STATE = `select concat_ws('|', current_user, current_setting('search_path'), current_setting('work_mem'),
-  current_setting('timezone'), current_setting('random_page_cost'), nullif(current_setting('app.a', true), ''))`;
+  current_setting('timezone'), current_setting('random_page_cost'), nullif(current_setting('app.a', true), ''),
+  current_setting('default_text_search_config'))`;
 let server: TestPostgres;
 let router: TestRouter;
 let failovers = 0;
@@ -25,7 +26,8 @@ beforeAll(async () => {
   // The first use of a name has the server asked.
   const first = await router.connect(ROOT);
   await first.query(`set search_path = a; set work_mem = 64; set timezone = utc; set app.a = 1;
-    set random_page_cost = 1`);
+    set random_page_cost = 1; set default_text_search_config = simple;
+    create schema t1; create text search configuration t1.mine (copy = english)`);
   await first.query('select');
 });
 afterEach(() => vi.restoreAllMocks());
@@ -93,6 +95,8 @@ it.each<Request[]>([
   ["select set_config('app.a', generate_series(1, 2)::text, false)"],
   [SET, "select set_config('app.a', 'never', false) where false"],
   ["set time zone interval '2 hours'"],
+  ['set search_path = t1', 'set default_text_search_config = mine', 'set search_path = t2'],
+  ["select (row(1, 2)).*, set_config('app.a', '7', false)"],
 ])('asks the server after %j %j %j %j %j', async (...requests) => {
   expect(await asksFor(requests)).toBe(true);
 });
@@ -102,6 +106,7 @@ it.each<Request[]>([
   ['select pg_try_advisory_lock(5)', 'select pg_advisory_unlock(6)'],
   ['select pg_advisory_lock(7), pg_advisory_lock(7)', 'select pg_advisory_unlock(7)'],
   ['begin', 'select pg_advisory_lock(8)', 'rollback'],
+  ['select (row(1, 2)).*, pg_try_advisory_lock(10)', 'select'],
 ])('ends a session that loses the lock of %j %j', async (...requests) => {
   const client = await router.connect();
   await send(client, requests);

@@ -24,11 +24,11 @@ export type Change =
 export const NO_CHANGE: Change = { kind: 'none' };
 
 /**
- * A new DateStyle depends on the old one, and an encoding changes what later texts mean. The others
- * change further settings, or are former names of settings.
+ * A new DateStyle depends on the old one, a text search configuration on the search path of the moment,
+ * and an encoding changes what later texts mean. The others change further settings, or are former names.
  */
 const UNFOLLOWED =
-  /^(?:|datestyle|client_encoding|session_authorization|seed|transaction_\w+|sort_mem|vacuum_mem)$|[^ -~]/;
+  /^(?:|datestyle|default_text_search_config|client_encoding|session_authorization|seed|transaction_\w+|sort_mem|vacuum_mem)$|[^ -~]/;
 const LOCKS = /^pg_(try_)?advisory_(lock|unlock|unlock_all)(?:_shared)?$/;
 
 /**
@@ -56,6 +56,7 @@ export function changeBy(
       const values = (node['targetList'] as { ResTarget: { val: Node } }[]).map(
         ({ ResTarget }) => ResTarget.val,
       );
+      if (values.some(expands)) return null;
       const calls = values.map(({ FuncCall: call }) => (call ? callOf(call as Node) : null));
       const rest = values.map((one, i) => (calls[i] ? (one['FuncCall'] as Node)['args'] : one));
       return leavesState(rest) ? null : { kind: 'calls', calls };
@@ -64,6 +65,10 @@ export function changeBy(
       return null;
   }
 }
+
+/** Whether it is `(x).*`, which stands for any number of columns. */
+const expands = ({ A_Indirection: value }: Node): boolean =>
+  value !== undefined && 'A_Star' in (value as { indirection: Node[] }).indirection.at(-1)!;
 
 function settingChangeBy({ kind, name: written = '', args = [] }: Node): Change | null {
   if (kind === 'VAR_RESET_ALL') return { kind: 'reset-all' };
