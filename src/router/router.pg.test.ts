@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect as connectSocket } from 'node:net';
 import type { Client, ClientConfig } from 'pg';
-import { afterAll, beforeAll, beforeEach, afterEach, describe, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, beforeEach, afterEach, describe, expect, it } from 'vitest';
 import { PgorbitError } from '../system/errors.ts';
 import { ClientConnection } from '../wire/client.ts';
 import { query } from '../wire/frontend.ts';
@@ -39,10 +39,7 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
   };
   const connect = (options?: ClientConfig): Promise<Client> => router.connect(options);
   beforeEach(() => start());
-  afterEach(() => {
-    vi.restoreAllMocks();
-    return router.stop();
-  });
+  afterEach(() => router.stop());
 
   it('checks passwords, and reports failed logins as PostgreSQL does', async () => {
     expect(await value(await connect(), 'select current_user::text')).toBe('ann');
@@ -229,15 +226,17 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     ["set app.d = 'x'", `select current_setting('app.d', true) is not distinct from 'x'`],
     ["set work_mem = '77MB'", "select current_setting('work_mem') = '77MB'"],
   ];
+  const directly = async (sql: string): Promise<void> => {
+    const direct = await server.connect();
+    await direct.query(`set search_path = code; ${sql}`).finally(() => direct.end());
+  };
   /** Runs a statement that the router knows as harmless, after DDL of which it has not heard. */
   const afterDdlElsewhere = async (use: string, ddl: string): Promise<[Client, Client]> => {
     const [one, two] = await twoSessions(1);
     await one.query(`${calling('null')}; create view v as select true as a`);
     for (const client of [one, two, one]) await client.query(use);
     await two.query('select');
-    const direct = await server.connect();
-    await direct.query(`set search_path = code; ${ddl}`);
-    await direct.end();
+    await directly(ddl);
     await one.query(use);
     return [one, two];
   };
@@ -261,14 +260,127 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     });
   });
 
+  const HAS_SET = SETTINGS[0]![1]!;
+  const SETTER = calling("set app.d = 'x'");
+  const WITH_DOMAIN = 'create domain d as text; alter table t alter a type d';
+
   it.each([
-    [INSERT, trigger],
-    ['table t', replacing],
-  ])('leaks nothing of `%s` even if there is no time to look for DDL', async (use, ddl) => {
-    vi.spyOn(StoredCode.prototype, 'mayRecheck', 'get').mockReturnValue(false);
-    const left = [...SETTINGS, ...LEFT, ['set role ann', "select current_user = 'ann'"]];
-    const [, two] = await afterDdlElsewhere(use, ddl(left.map(([body]) => body).join('; ')));
-    for (const [, has] of left) expect(await value(two, has!), has).toBe(false);
+    ['a default', '', `alter table t alter a set default ${SETS}`, INSERT],
+    ['a constraint', '', 'alter table t add check (f()) not valid', INSERT],
+    ['a rule', '', 'create rule r as on insert to t do also select f()', INSERT],
+    [
+      'a view',
+      'create view v as select true as a',
+      'create or replace view v as select f() as a',
+      'table v',
+    ],
+    [
+      'a policy',
+      `create policy p on t using (true); alter table t enable row level security;
+      grant select on t to ann; create view v as table t; alter view v owner to ann`,
+      'alter policy p on t using (f())',
+      'table v',
+    ],
+    [
+      'a trigger',
+      `${trigger('null')}; create function g() returns trigger language plpgsql as 'begin perform f(); return null; end'`,
+      'create or replace trigger fires after insert on t for each row execute function g()',
+      INSERT,
+    ],
+    [
+      'the function of a trigger',
+      trigger('null'),
+      trigger('perform f()').replaceAll('create', 'create or replace'),
+      INSERT,
+    ],
+    [
+      'a partition',
+      `${trigger('perform f()')}; create table p (a text) partition by list (a); create table q partition of p for values in (null)`,
+      'drop table q; alter table p attach partition t default',
+      'insert into p default values',
+    ],
+    ['a domain', WITH_DOMAIN, 'alter domain d add check (f()) not valid', INSERT],
+    [
+      'the type of a column',
+      'create domain d as text check (f()); create table u (a text)',
+      'alter table u alter a type d',
+      'insert into u values (null)',
+    ],
+    [
+      'an operator',
+      'create function g(int) returns bool return f(); create operator ! (function = int4um, rightarg = int)',
+      'drop operator ! (none, int); create operator ! (function = g, rightarg = int)',
+      'select ! 1',
+    ],
+    [
+      'the names of two views',
+      'create view v as select true; create view w as select f()',
+      'alter view v rename to old; alter view w rename to v',
+      'table v',
+    ],
+    [
+      'what dynamic SQL finds',
+      `create view v as select true; create function g(name) returns void language plpgsql as $$ begin execute format('table %I', $1); end $$`,
+      `drop view v; create view v as select ${SETS.replace('app.d', 'app.e')}`,
+      "select g('v')",
+    ],
+  ])(
+    'keeps a setting right after DDL outside the router has changed %s',
+    async (_, before, ddl, use) => {
+      const [one, two] = await twoSessions(1);
+      await one.query(`${SETTER}; ${before}`);
+      for (const client of [one, two, one, two]) await client.query(use);
+      await one.query('select');
+      await directly(ddl);
+      await one.query(use);
+      const has = ddl.includes('app.e') ? HAS_SET.replace('app.d', 'app.e') : HAS_SET;
+      expect([await value(two, has), await value(one, has)]).toEqual([false, true]);
+    },
+  );
+
+  it('passes on no process whose code has changed again before the hand-over', async () => {
+    const [one, two] = await afterDdlElsewhere('select f()', calling('perform setseed(0.5)'));
+    await directly(calling('null'));
+    const pid = await value(one, 'select pg_backend_pid()');
+    expect(await value(two, 'select pg_backend_pid()')).not.toBe(pid);
+  });
+
+  it('keeps the state of changed code while busy sessions take turns', async () => {
+    const [one, two] = await twoSessions(2);
+    const more = [0, 1, 2].map(() =>
+      connect({ user: 'root', password: 'root', options: '-c search_path=code' }),
+    );
+    await one.query(calling('null'));
+    let isOver = false;
+    const load = [two, ...(await Promise.all(more))].map(async (client) => {
+      for (let isLast = false; !isLast; isLast = isOver) await client.query(INSERT);
+      return value(client, 'select count(*)::int from pg_prepared_statements');
+    });
+    const found: unknown[] = [];
+    for (let i = 0; i < 10; i += 1) {
+      await one.query('select f()');
+      await directly(calling(`set app.n${i} = ${i}`));
+      await one.query('select f()');
+      found.push(Number(await value(one, `show app.n${i}`)));
+    }
+    isOver = true;
+    expect(found).toEqual([...found.keys()]);
+    expect(await Promise.all(load)).toEqual([0, 0, 0, 0]);
+  });
+
+  it('resets a connection after plain reads unless nothing at all was committed', async () => {
+    const [one, two] = await twoSessions(1);
+    const isReset = async (ddl: string): Promise<boolean> => {
+      for (const client of [one, two, one, two, one]) await client.query('table t');
+      await directly(ddl);
+      await one.query('table t');
+      const [backend] = router.servers.backends;
+      await backend!.user!.yieldBackend();
+      return backend!.traces !== null;
+    };
+    // Autovacuum may commit, too.
+    await expect.poll(() => isReset('select')).toBe(false);
+    expect(await isReset('create view passing as select; drop view passing')).toBe(true);
   });
 
   it('gives nobody the process in which a function has used the variables of its language', async () => {

@@ -437,6 +437,11 @@ export class Servers {
     });
   }
 
+  /** Whether acquire() would choose the replica of this connection. */
+  async suits(backend: Backend, login: Login, options: AcquireOptions): Promise<boolean> {
+    return (await this.#reader(options, login)) === this.#serverOf.get(backend);
+  }
+
   /**
    * Connects to the server that has exported a snapshot. If replicas have left or returned since, that
    * is not the one that #reader() would choose. Returns null if none is found.
@@ -499,8 +504,7 @@ export class Servers {
     if (login.user === '') return backend;
     // A lost primary is replaced, whereas only a timeout ends a read on a lost replica.
     if (isPrimary) backend.keepAlive();
-    const { senders } = server;
-    const { pid } = connection;
+    const [{ senders }, { pid }] = [server, connection];
     backend.senders = senders.set(pid, backend);
     const forget = (): boolean => senders.get(pid) === backend && senders.delete(pid);
     backend.onClosed(() =>

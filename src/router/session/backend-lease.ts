@@ -41,6 +41,11 @@ export class BackendLease {
   hasNonstandardBackslash: boolean;
   readonly tracker = new StateTracker(false);
   readonly cancels: CanceledCommits;
+  /**
+   * The queries that precede a hand-over. The client's next request waits for them, or else a fast
+   * client would keep its connection for ever.
+   */
+  yielding: Promise<unknown> | null = null;
   readonly #holder: LeaseHolder;
   readonly #backends: Backends;
   /** The server parameters last reported to the client, in the form of Backend.reported. */
@@ -98,7 +103,7 @@ export class BackendLease {
   offer(backend: Backend): void {
     const { tracker } = this;
     tracker.transactionEnded();
-    if (tracker.reading !== null || this.cancels.sending > 0) return;
+    if (tracker.reading !== null || this.cancels.sending > 0 || this.yielding !== null) return;
     const work = tracker.stale === 'yes' ? tracker.read(backend) : tracker.restoreName(backend);
     if (work === null) this.#backends.rests(backend);
     else void work.then(() => this.#holder.answered());
@@ -110,7 +115,7 @@ export class BackendLease {
     const { request } = this.#holder.conversation;
     const isIdle = request === this.#seenAt && this.rests;
     this.#seenAt = request;
-    if (isIdle) tracker.recheckIdly(backend!);
+    if (isIdle) tracker.recheck();
     if (isIdle && tracker.isAtRisk)
       void tracker
         .update(backend!, () => this.#isFree(backend) && this.rests)
@@ -136,14 +141,19 @@ export class BackendLease {
    * that the router has ended on this one.
    */
   async yield(isMove = false): Promise<boolean> {
+    while (this.yielding !== null) await this.yielding;
     const { backend, tracker } = this;
     if (backend === null) return false;
     const isFree = (): boolean => this.#isFree(backend) && (isMove || this.rests);
-    if (isFree()) tracker.recheck(backend, isMove);
-    while (!tracker.isCurrent && isFree()) await tracker.update(backend, isFree);
+    while (isFree()) {
+      tracker.recheck();
+      if (tracker.isCurrent) break;
+      await (this.yielding = tracker.update(backend, isFree));
+      this.yielding = null;
+    }
     if (!isFree() || tracker.state.tie !== null || this.cancels.sending > 0) return false;
     this.backend = backend.user = null;
-    backend.state = tracker.state;
+    tracker.handOver(backend);
     this.#backends.release(backend, true);
     return true;
   }
@@ -188,12 +198,22 @@ export class BackendLease {
    */
   async move(route: Route): Promise<void> {
     const { conversation } = this.#holder;
+    while (this.yielding !== null) await this.yielding;
+    const held = this.backend;
+    if (held?.status === 'I' && conversation.status === 'I' && route.mayStay(held)) {
+      const stays = await this.#waitFor((isWanted) => route.stays(held, this.tracker, isWanted));
+      while (this.yielding !== null) await this.yielding;
+      if (stays && this.backend === held && !held.retired) return;
+    }
     const old = this.backend;
     if (old !== null && old.status !== 'I') await old.run(route.leaveBy).catch(() => old.cut());
     if (old !== null) await this.yield(true);
     if (this.backend !== null) await this.#begin(this.backend, route).catch(() => old?.cut());
     while (this.backend === null && conversation.refusal === null && !this.#holder.hasEnded) {
-      const backend = await this.#waitFor(route);
+      const backend = await this.#waitFor(
+        (isWanted) => route.acquire(this.tracker, isWanted),
+        (late) => this.#backends.release(late, true),
+      );
       if (!this.#holder.hasEnded) this.tracker.clean(backend);
       if (!this.#holder.hasEnded && !this.#isReady(backend)) await this.#prepare(backend, route);
       if (this.#holder.hasEnded || backend.closed || backend.retired)
@@ -209,7 +229,10 @@ export class BackendLease {
   }
 
   /** A cancel request ends the wait. */
-  #waitFor(route: Route): Promise<Backend> {
+  #waitFor<T>(
+    work: (isWanted: () => boolean) => Promise<T>,
+    onLate?: (result: T) => void,
+  ): Promise<T> {
     return new Promise((resolve, reject) => {
       const wait = {
         giveUp: (reason: Error): void => {
@@ -219,12 +242,7 @@ export class BackendLease {
       };
       this.#wait = wait;
       const isWanted = (): boolean => this.#wait === wait;
-      route
-        .acquire(this.tracker, isWanted)
-        .then(
-          (backend) => (isWanted() ? resolve(backend) : this.#backends.release(backend, true)),
-          reject,
-        );
+      work(isWanted).then((result) => (isWanted() ? resolve(result) : onLate?.(result)), reject);
     });
   }
 

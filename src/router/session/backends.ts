@@ -23,6 +23,8 @@ export interface Backends {
    * @throws UpstreamError with the server's message, and PgorbitError
    */
   acquire(options: AcquireOptions): Promise<Backend>;
+  /** Whether acquire() would choose the replica of this connection. */
+  suits(backend: Backend, options: AcquireOptions): Promise<boolean>;
   /** The session that uses the connection is outside a transaction: others may take it. */
   rests(backend: Backend): void;
   /** The session has ended, or has moved to another connection. */

@@ -25,6 +25,8 @@ export interface Observer {
    * @param text is empty unless the statement has Traits.changes
    */
   note(traits: Traits, backend: Backend, text: string): Watch | null;
+  /** A statement is about to be analyzed, and may never run. */
+  parses(traits: Traits, backend: Backend): void;
   /** Whether the server may read a backslash otherwise than the router's parser. */
   readonly hasNonstandardBackslash: boolean;
 }
@@ -134,6 +136,13 @@ export class Dispatch {
         backend,
         this.#observer.hasNonstandardBackslash,
       );
+      const text = endOfName(bytes, body, end) + 1;
+      const { hasNonstandardBackslash } = this.#observer;
+      if (backend !== null)
+        this.#observer.parses(
+          traitsAt(bytes, text, bytes.indexOf(0, text), hasNonstandardBackslash),
+          backend,
+        );
       // A statement that is not kept can't be prepared again, which ties the session.
       if (end > bytes.length && verdict !== 'queue') this.#note(ANYTHING, backend, null, '');
       return verdict;
@@ -165,6 +174,8 @@ export class Dispatch {
     } else if (bytes[body] === STATEMENT) {
       const statement = prepared.describe(nameAt(bytes, body + 1, end), backend);
       if (statement === 'queue') return statement;
+      if (statement !== undefined && backend !== null)
+        this.#observer.parses(statement.traits, backend);
       conversation.add('describe-statement', statement?.traits.steps, learning(statement));
     } else {
       const statement = this.#portalAt(bytes, body + 1, end);

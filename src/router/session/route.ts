@@ -6,7 +6,7 @@ import type { Lsn } from '../../system/lsn.ts';
 import type { Backend, TransactionStatus } from '../servers/backend.ts';
 import type { Backends } from './backends.ts';
 import type { Request } from './requests.ts';
-import type { Need } from '../servers/servers.ts';
+import type { AcquireOptions, Need } from '../servers/servers.ts';
 import { snapshotIn } from '../servers/snapshots.ts';
 import type { StateTracker } from './state-tracker.ts';
 import { isNewlyRedefined } from '../sql/read-only.ts';
@@ -35,6 +35,8 @@ export class Route {
   #unseen = false;
   /** The WAL position that a replica must have replayed to serve this session's reads. */
   #after: Lsn | null = null;
+  /** Whether #after has been read since the next request arrived. */
+  #isPositioned = false;
   /** As `member` and `home` of AcquireOptions. */
   #reader: string | null = null;
   #home: string | null = null;
@@ -82,7 +84,7 @@ export class Route {
     if (status === 'I') this.modes = NO_MODES;
     this.leaveBy = 'rollback';
     this.repeatable = null;
-    this.#isCommon = this.#hasEnded = false;
+    this.#isCommon = this.#hasEnded = this.#isPositioned = false;
     if (isSplit) this.#need = 'write';
     if (status !== 'I' && (backend === null || (isSplit && !backend.isReplica)))
       return backend !== null;
@@ -196,16 +198,41 @@ export class Route {
     );
   }
 
+  /** Whether the next read may be able to stay on this replica, although choose() can't tell. */
+  mayStay(backend: Backend): boolean {
+    return (
+      this.#need === 'read' && this.#isGlobal && this.isSplitReplica(backend) && !backend.retired
+    );
+  }
+
+  /**
+   * Finds that out, which is cheaper than giving the connection up.
+   * @param isWanted as for acquire()
+   */
+  async stays(backend: Backend, tracker: StateTracker, isWanted: () => boolean): Promise<boolean> {
+    return this.#backends.suits(backend, await this.#positioned(tracker, isWanted));
+  }
+
   /** @param isWanted false once the wait was canceled. The session may have written since. */
-  acquire(
-    { state, traces, needsNewProcess }: StateTracker,
-    isWanted: () => boolean,
-  ): Promise<Backend> {
+  acquire(tracker: StateTracker, isWanted: () => boolean): Promise<Backend> {
     const backends = this.#backends;
     const { consistency } = backends;
-    const need = this.#need;
-    const options = {
-      need,
+    const catchesUp = consistency === 'global' || (consistency === 'session' && this.#unseen);
+    if (this.#need === 'write' || !catchesUp || this.#isPositioned)
+      return backends.acquire(this.#optionsFor(tracker));
+    return this.#positioned(tracker, isWanted).then((options) => backends.acquire(options));
+  }
+
+  async #positioned(tracker: StateTracker, isWanted: () => boolean): Promise<AcquireOptions> {
+    const options = this.#optionsFor(tracker);
+    const after = await this.#backends.position();
+    if (isWanted()) [this.#after, this.#unseen, this.#isPositioned] = [after, false, true];
+    return { ...options, after };
+  }
+
+  #optionsFor({ state, traces, needsNewProcess }: StateTracker): AcquireOptions {
+    return {
+      need: this.#need,
       state,
       traces,
       needsNewProcess,
@@ -215,12 +242,6 @@ export class Route {
       isCommon: this.#isCommon,
       snapshot: this.#isCommon ? this.#snapshot : undefined,
     };
-    const catchesUp = consistency === 'global' || (consistency === 'session' && this.#unseen);
-    if (need === 'write' || !catchesUp) return backends.acquire(options);
-    return backends.position().then((position) => {
-      if (isWanted()) [this.#after, this.#unseen] = [position, false];
-      return backends.acquire({ ...options, after: position });
-    });
   }
 }
 

@@ -7,6 +7,7 @@ import { query } from '../../wire/frontend.ts';
 import type { Backend } from '../servers/backend.ts';
 import { ADVISORY_LOCKS, PRIVILEGED, TEMPORARY } from '../sql/changes.ts';
 import type { Run } from '../sql/stored-code.ts';
+import { STAMPS_NAME } from './stamps.ts';
 
 export interface SessionState {
   /** Settings that differ from those that the session began with, by name. */
@@ -22,6 +23,8 @@ const textOf = (text: string): string =>
   /^[ -~]*$/.test(text)
     ? quoteLiteral(text)
     : `pg_catalog.convert_from(pg_catalog.decode('${Buffer.from(text).toString('hex')}', 'hex'), 'UTF8')`;
+
+const OF_SQL = `(from_sql and name operator(pg_catalog.<>) '${STAMPS_NAME}')`;
 
 export const NO_STATE: SessionState = { settings: {}, tie: null };
 
@@ -116,13 +119,13 @@ export async function readState(
           and pid operator(pg_catalog.=) pg_catalog.pg_backend_pid()) then '${ADVISORY_LOCKS}'
         when exists (select from pg_catalog.pg_listening_channels()) then 'LISTEN'
         when exists (select from pg_catalog.pg_cursors) then 'cursors WITH HOLD'
-        when exists (select from pg_catalog.pg_prepared_statements where from_sql) then 'PREPARE'
+        when exists (select from pg_catalog.pg_prepared_statements where ${OF_SQL}) then 'PREPARE'
         when session_user operator(pg_catalog.<>) ${textOf(backend.login)} then 'SET SESSION AUTHORIZATION'
         when exists (select from changed where is_privileged
           and not pg_catalog.has_parameter_privilege(session_user, name, 'set')) then '${PRIVILEGED}'
       end,
       (select pg_catalog.json_agg(pg_catalog.encode(pg_catalog.convert_to(name, pg_catalog.pg_client_encoding()), 'hex'))
-        from pg_catalog.pg_prepared_statements where not from_sql)`,
+        from pg_catalog.pg_prepared_statements where not ${OF_SQL})`,
   );
   // Code that the router does not read, such as a DO block, may have run DEALLOCATE.
   const present = new Set(JSON.parse(prepared ?? '[]') as string[]);

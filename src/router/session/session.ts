@@ -473,7 +473,7 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
       return mayMove && !conversation.isUnsynced ? this.#hold('queue') : null;
     }
     const isPlaced = this.#gate === 'placed' && backend !== null;
-    if (!isPlaced && !this.#fits(bytes, at))
+    if (!isPlaced && !(this.#fits(bytes, at) && this.#lease.yielding === null))
       return type === 'P' && this.#defersBegin(bytes, at, end)
         ? this.#answerAlone(type, bytes, at, end)
         : this.#wait('move');
@@ -581,6 +581,10 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     if (!traits.discards) return watch;
     const discarded = tracker.discarding();
     return both(watch, (type) => (type === 'C' ? discarded() : undefined));
+  }
+
+  parses(traits: Traits, backend: Backend): void {
+    this.#lease.tracker.parses(traits, backend);
   }
 
   get hasNonstandardBackslash(): boolean {

@@ -11,6 +11,7 @@ import { LOGIN_TRIGGERS } from '../sql/traits.ts';
 import type { Backends, Consistency, Endpoint } from './backends.ts';
 import { NO_STATE } from './session-state.ts';
 import { Session } from './session.ts';
+import { readStamps } from './stamps.ts';
 
 export interface RouterSessionsOptions {
   servers: Servers;
@@ -49,7 +50,10 @@ export class RouterSessions implements Sessions {
     // After a failure, the session looks the code up again.
     if (hasTrigger)
       await backend.code
-        .lookUp([LOGIN_TRIGGERS], (sql) => backend.runPlainly(sql), performance.now())
+        .lookUp([LOGIN_TRIGGERS], (sql) => backend.runPlainly(sql), {
+          asOf: performance.now(),
+          readStamps: (names) => readStamps(backend, names),
+        })
         .catch(() => undefined);
     return {
       parameters: backend.parameters,
@@ -84,6 +88,7 @@ export class RouterSessions implements Sessions {
       },
       readOnly,
       acquire: (options) => servers.acquire(login, options),
+      suits: (backend, options) => servers.suits(backend, login, options),
       rests: (backend) => servers.rests(backend),
       release: (backend, usable) => servers.release(backend, usable),
       isRunning: (backend) => servers.acceptsLogins(backend),

@@ -2,7 +2,6 @@
  * Tracks a session's state, such as its settings and temporary tables. Reading the state from the
  * server takes a millisecond or more, so it is read only after a change that can't be followed.
  */
-import { isDeepStrictEqual } from 'node:util';
 import type { Backend } from '../servers/backend.ts';
 import { ADVISORY_LOCKS } from '../sql/changes.ts';
 import { COMPUTED, IN_PROCESS, LOADED, SEEDED, type Findings } from '../sql/code-words.ts';
@@ -14,8 +13,15 @@ import {
   restoreName,
   type SessionState,
 } from './session-state.ts';
+import { readStamps } from './stamps.ts';
 import { forgetReadOnly } from '../sql/read-only.ts';
-import { forgetStoredCode, StoredCode, type Run, type Effects } from '../sql/stored-code.ts';
+import {
+  forgetStoredCode,
+  StoredCode,
+  type Check,
+  type Run,
+  type Effects,
+} from '../sql/stored-code.ts';
 import { ANYTHING, namesAnything, type Traits } from '../sql/traits.ts';
 import { isControl } from './transaction.ts';
 
@@ -30,6 +36,7 @@ const INTERRUPTED = new Error('the client has sent another request');
 
 /** The effects of stored code that could not be looked up. */
 const UNKNOWN: Effects = {
+  version: '',
   runsCode: true,
   leavesState: true,
   showsChange: true,
@@ -43,11 +50,12 @@ const UNKNOWN: Effects = {
 /** What runs at a commit has been noted with the statement that has deferred it. */
 const onlyControls = ({ steps }: Traits): boolean => steps.every(isControl);
 
-/** Statements, each with the effects that have been noted for it, if any. */
+/** Statements, each with the first effects that have been noted for it, if any. */
 type Statements = Map<Traits, Effects | null>;
 
 function addTo(statements: Statements, traits: Traits, noted: Effects | null): void {
-  if (statements.size < MOST_UNCHECKED || statements.has(traits)) statements.set(traits, noted);
+  if (statements.size < MOST_UNCHECKED || statements.has(traits))
+    statements.set(traits, statements.get(traits) ?? noted);
   else statements.set(ANYTHING, null);
 }
 
@@ -56,9 +64,9 @@ const lookUp = (
   code: StoredCode,
   statements: readonly Traits[],
   run: Run,
-  asOf = 0,
+  check?: Check,
 ): Promise<Effects[]> =>
-  code.lookUp(statements, run, asOf).catch(async () => {
+  code.lookUp(statements, run, check).catch(async () => {
     const found = await new StoredCode(false).lookUp(statements, run);
     return found.map((effects) => ({ ...effects, leavesState: true }));
   });
@@ -112,12 +120,10 @@ export class StateTracker {
    * process hears of all DDL.
    */
   readonly #trusted: Statements | null;
-  /** Whether one of those writes or runs stored code. */
-  #trustsCode = false;
+  /** performance.now() when the session got a clean connection; -Infinity once it does more than read. */
+  #readsSince = -Infinity;
   /** A value of performance.now() at which the last statement had ended; Infinity if none is known. */
   #ranAt = 0;
-  /** As for StoredCode.lookUp(), for the statements of #unchecked. */
-  #asOf = 0;
   /** Whether the current transaction may have created or changed stored code. */
   #defines = false;
   readonly #customSettings = new Set<string>();
@@ -191,7 +197,8 @@ export class StateTracker {
   lost(mayHaveCommitted = true): void {
     this.followed.settle(mayHaveCommitted ? 'unknown' : 'rolled-back');
     this.followed.hasResetName = false;
-    this.#distrust(this.#restsSince());
+    this.#restsSince();
+    this.#distrust();
     this.hasLostUnchecked ||= this.#unchecked.size > 0;
   }
 
@@ -237,14 +244,24 @@ export class StateTracker {
       this.doubt();
     }
     const isControlOnly = onlyControls(traits);
-    if (!(readsTables || isControlOnly) || this.stale !== 'no') backend.senderPid = this.senderPid;
+    if (!(readsTables || isControlOnly) || this.stale !== 'no') {
+      backend.senderPid = this.senderPid;
+      this.#readsSince = -Infinity;
+    }
+    if (traits.leavesState || traits.seesPrepared) this.#readsSince = -Infinity;
     if (!isControlOnly) this.uses(backend);
   }
 
-  /**
-   * Has the connection reset before another session gets it. Even after a plain read: a view or a
-   * policy may have changed since its lookup.
-   */
+  /** The server is about to analyze a statement, which may run the constraints of a domain. */
+  parses(traits: Traits, { code }: Backend): void {
+    if (this.#readsSince === -Infinity || onlyControls(traits)) return;
+    const effects = code.effectsOf(traits);
+    if (effects?.runsCode === false && !traits.seesPrepared) this.#trust(traits, effects);
+    else this.#readsSince = -Infinity;
+    this.#ranAt = Infinity;
+  }
+
+  /** Has the connection reset before another session gets it, unless handOver() finds no need. */
   uses(backend: Backend): void {
     // nextval() can't run on a replica, so the session's traces on the primary remain current.
     if (backend.isReplica) backend.traces = this.#traces ??= Symbol();
@@ -252,40 +269,32 @@ export class StateTracker {
   }
 
   #trust(traits: Traits, effects: Effects): void {
-    if (this.#trusted === null || !namesAnything(traits)) return;
-    addTo(this.#trusted, traits, effects);
-    this.#trustsCode ||= effects.runsCode || !traits.reads;
+    if (this.#trusted !== null && namesAnything(traits)) addTo(this.#trusted, traits, effects);
   }
 
   #restsSince(): number {
     return (this.#ranAt = Math.min(this.#ranAt, performance.now()));
   }
 
-  /** @param asOf as for StoredCode.lookUp(); null forgets the statements */
-  #distrust(asOf: number | null): void {
-    this.#asOf = asOf ?? 0;
+  #distrust(): void {
     if (!this.#trusted?.size) return;
-    for (const [traits, noted] of asOf === null ? [] : this.#trusted)
-      if (!this.#unchecked.has(traits)) addTo(this.#unchecked, traits, noted);
+    for (const [traits, noted] of this.#trusted) addTo(this.#unchecked, traits, noted);
     this.#trusted.clear();
-    this.#trustsCode = false;
   }
 
-  /**
-   * Has update() look for DDL that other processes have run, before the connection is given up.
-   * @param isMove whether the session leaves by itself, as it does for each read through `split`
-   */
-  recheck({ code }: Backend, isMove = false): void {
+  /** Has update() look for DDL that other processes have run. The session rests. */
+  recheck(): void {
     this.followed.settle('unknown');
-    if (this.#anyTie !== null) return;
-    const asOf = this.#restsSince();
-    const matters = !isMove || this.#trustsCode || this.#unchecked.size > 0;
-    this.#distrust(code.checkedAt > asOf || (matters && code.mayRecheck) ? asOf : null);
+    if (this.#anyTie === null && this.#checking === null) this.#distrust();
   }
 
-  /** Likewise in a pause, but only if that needs no query of its own. */
-  recheckIdly({ code }: Backend): void {
-    if (code.checkedAt > this.#restsSince() || code.isOutdated) this.#distrust(0);
+  /** The session `isCurrent`, and gives the connection up. Plain reads need no reset. */
+  handOver(backend: Backend): void {
+    const { state } = this;
+    // Otherwise a view may have taken a table's place, if only for a moment.
+    if (state === NO_STATE && backend.code.wasInLull(this.#readsSince, this.#ranAt))
+      backend.traces = null;
+    backend.state = state;
   }
 
   #noteDefinition({ redefines, replaces }: Traits): void {
@@ -364,17 +373,21 @@ export class StateTracker {
     backend.served = (backend.served ?? this.#id) === this.#id ? this.#id : 'several';
     this.needsNewProcess = false;
     if (backend.traces !== null && backend.traces !== this.#traces) removeTraces(backend);
+    this.#readsSince = backend.traces === null ? performance.now() : -Infinity;
   }
 
   /** For the end of the session. Returns whether another one may get the connection. */
   leave(backend: Backend): boolean | Promise<boolean> {
-    this.recheck(backend);
+    if (this.#checking !== null && this.#trusted !== null)
+      return this.#checking.then(() => !backend.closed && this.leave(backend));
+    this.recheck();
     if (this.#unchecked.size === 0 || !this.#leave(backend)) return this.#leave(backend);
     // Its code may have left what no reset removes.
     return this.#checkCode(backend, () => true).then(() => !backend.closed && this.#leave(backend));
   }
 
   #leave(backend: Backend): boolean {
+    if (this.isCurrent && this.#trusted !== null) this.handOver(backend);
     backend.state = this.stale === 'no' && backend.traces === null ? this.state : null;
     // Close a tied session's connection: DISCARD ALL leaves traces, such as the temporary schema.
     return (
@@ -433,14 +446,26 @@ export class StateTracker {
 
   async #checkCode(backend: Backend, rests: () => boolean): Promise<void> {
     const statements = [...this.#unchecked.keys()];
+    const asOf = this.#restsSince();
     backend.resume();
     try {
       const run: Run = (sql) => (rests() ? backend.runPlainly(sql) : Promise.reject(INTERRUPTED));
-      const found = await lookUp(backend.code, statements, run, this.#asOf);
+      const check: Check = {
+        asOf,
+        readStamps: (names) => (rests() ? readStamps(backend, names) : Promise.reject(INTERRUPTED)),
+      };
+      const found = await lookUp(backend.code, statements, run, this.#trusted ? check : undefined);
       for (const [i, effects] of found.entries()) {
         const traits = statements[i]!;
-        if (!isDeepStrictEqual(effects, this.#unchecked.get(traits))) this.#noteEffects(effects);
-        if (backend.code.checkedAt <= this.#ranAt) this.#trust(traits, effects);
+        const noted = this.#unchecked.get(traits);
+        if (effects.version !== noted?.version) this.#noteEffects(effects);
+        if (noted != null && effects.version !== noted.version) {
+          // Yet another version may have run in between, and have left what no reset removes.
+          backend.isSpent = true;
+          this.doubt();
+        }
+        // The client has gone on meanwhile.
+        if (this.#ranAt > asOf) this.#trust(traits, effects);
       }
     } catch (error) {
       if (error === INTERRUPTED || backend.closed) return;

@@ -1,4 +1,4 @@
-/** The query with which stored-code.ts reads from the catalogs what a name can make a server run. */
+/** The queries with which stored-code.ts reads from the catalogs what a name can make a server run. */
 
 /** Stands for the casts and comparisons that users have defined between built-in types. */
 export const IMPLICIT = '';
@@ -144,6 +144,48 @@ const ANYWHERE = `
     union all select 'text', pg_get_expr(conbin, conrelid) from pg_constraint where ${calls('conbin')}
   ) as anywhere where word = '${ANY}'`;
 
+/** The argument of numbered(). */
+export const packed = (names: readonly string[]): string =>
+  `'${Buffer.from(JSON.stringify(names)).toString('hex')}'`;
+
+const numbered = (names: string): string => `(
+    select word, number, substring(word from '^function:([0-9]{1,10})$')::oid as function,
+      substring(word from '^type:([0-9]{1,10})$')::oid as type, substring(word from '^${FIELD}(.*)')::name as field
+    from json_array_elements_text(convert_from(decode(${names}, 'hex'), 'UTF8')::json)
+      with ordinality as given(word, number) offset 0
+  ) as names`;
+
+const versionsIn = (...catalogs: string[]): string =>
+  catalogs.map((one) => `select xmin from ${one} where oid >= ${USER_OID}`).join(' union all ');
+const SUM = 'sum(hashtext(xmin::text))';
+
+/**
+ * Each row has the position of a name in $1, and its stamp: a number that changes whenever its rows of
+ * codeQuery() do. It takes some index probes, and locks no table. Whatever is attached to a relation
+ * gets new rows in pg_depend when it is replaced. The relation's own row is left out, because TRUNCATE
+ * changes it.
+ */
+export const STAMPS = `
+  select number, (select ${SUM} from (
+    select parts.* from pg_class c, lateral (
+      select c.oid::text::xid
+      union all select xmin from pg_depend where refclassid = 'pg_class'::regclass and refobjid = c.oid
+    ) as parts where relname = word::name and relpersistence <> 't'
+    union all select parts.* from pg_type t, lateral (
+      select t.xmin
+      union all select xmin from pg_constraint where contypid = t.oid
+      union all select xmin from pg_attribute where attrelid = typrelid and attnum > 0 and atttypid >= ${USER_OID}
+    ) as parts where (typname = coalesce(field, word::name) or t.oid = names.type)
+      and t.oid >= ${USER_OID} and not pg_is_other_temp_schema(typnamespace)
+    union all select xmin from pg_proc where proname = coalesce(field, word::name) or oid = function
+    union all select * from (${versionsIn('pg_operator', 'pg_cast', 'pg_amproc', 'pg_event_trigger')}) as everywhere
+      where word = '${IMPLICIT}'
+  ) as versions(xmin)) from ${numbered('$1')}`;
+
+/** Like STAMPS, for ANY at this position. */
+export const stampOfAny = (number: number): string => `select ${number}, ${SUM}
+  from (${versionsIn('pg_proc', 'pg_rewrite', 'pg_policy', 'pg_attrdef', 'pg_constraint')}) as versions`;
+
 /**
  * Each row has the position of a name in `names`, whether the code runs only on a write, its kind and
  * its text. The query runs with a client's settings, so names and texts are in hex, which is safe in
@@ -154,11 +196,6 @@ export const codeQuery = (names: readonly string[], mayLock: boolean): string =>
   set local search_path = pg_catalog, pg_temp; set local lock_timeout = 20; set local jit = off;
   set local statement_timeout = 0;
   select distinct number, on_write, kind, encode(convert_to(code, 'UTF8'), 'hex')
-  from (
-    select word, number, substring(word from '^function:([0-9]{1,10})$')::oid as function,
-      substring(word from '^type:([0-9]{1,10})$')::oid as type, substring(word from '^${FIELD}(.*)')::name as field
-    from json_array_elements_text(convert_from(decode('${Buffer.from(JSON.stringify(names)).toString('hex')}', 'hex'), 'UTF8')::json)
-      with ordinality as given(word, number) offset 0
-  ) as names,
+  from ${numbered(packed(names))},
   lateral (${[ofRelations(mayLock), OF_FUNCTIONS, OF_TYPES, OF_SYNTAX, ...(names.includes(ANY) ? [ANYWHERE] : [])].join(' union all ')}
     offset 0) as found(on_write, kind, code) where code is not null`;

@@ -3,7 +3,7 @@
  * views, rules, policies, defaults, constraints, casts, operators, domains, and the functions that
  * these call. Each word of such code is looked up in the catalogs as a possible name of more code.
  */
-import { UpstreamError } from '../../wire/client.ts';
+import { setImmediate } from 'node:timers/promises';
 import { ANY, codeQuery, DDL, FIELD, IMPLICIT, type CodeKind } from './code-query.ts';
 import { findingsIn, IN_PROCESS, namesIn, setsForSession, type Findings } from './code-words.ts';
 import { SOME_NAME, unfold } from './dynamic-sql.ts';
@@ -13,7 +13,26 @@ import { RUNS_SQL, type Traits } from './traits.ts';
 export type Run = (sql: string) => Promise<Rows>;
 type Rows = (string | null)[][];
 
+export interface Stamps {
+  /** For each name, a text that changes with its code. */
+  stamps: readonly string[];
+  /**
+   * Null if a transaction may be writing. Otherwise the next transaction ID, so if two answers have
+   * the same, nothing at all was committed between them.
+   */
+  lull: string | null;
+}
+
+/** Asks for an answer that includes all DDL, of any process, before `asOf`. */
+export interface Check {
+  /** A value of performance.now(). */
+  asOf: number;
+  readStamps(names: readonly string[]): Promise<Stamps>;
+}
+
 export interface Effects extends Findings {
+  /** Differs if the code has changed between two lookups with a Check. */
+  version: string;
   /** Whether the relations and functions that the statement names run any stored code. */
   runsCode: boolean;
   /** Whether the code may change the session's state, and whether it spells such a change out. */
@@ -23,17 +42,26 @@ export interface Effects extends Findings {
   dependsOnServer: boolean;
 }
 
-interface Code extends Effects {
+interface Code extends Omit<Effects, 'version'> {
   /** Whether it runs only if its relation is written to. */
   onWrite: boolean;
   writes: boolean;
   names: readonly string[];
 }
 
-/** How long results are cached. Until then, only a recheck notices DDL that bypasses this process. */
+/** What the catalogs have said about a name. */
+interface Entry {
+  codes: Code[];
+  stamp: string | undefined;
+  /** performance.now() before which no change can have been missed, and the Stamps.lull of that time. */
+  checkedAt: number;
+  lull: string | null;
+}
+
+/** How long results are cached. Until then, only a Check notices DDL that bypasses this process. */
 const KEPT_MS = 10_000;
-/** The share of the time that the rechecks of one cache may take, and how much they may save up. */
-const RECHECKS = { share: 0.02, savedMs: 500 };
+
+const UNCHECKED = { stamps: undefined, checkedAt: 0, lull: null };
 
 let definitionsChangedAt = 0;
 
@@ -42,18 +70,15 @@ export function forgetStoredCode(): void {
   definitionsChangedAt = performance.now();
 }
 
-const printOf = (rows: Rows): string => rows.map(String).sort().join();
-
 /** A cache of the stored code of one database on one server. */
 export class StoredCode {
-  /** performance.now() before which no change of the cached code can have been missed. */
-  checkedAt = 0;
-  readonly #byName = new Map<string, Code[]>();
-  /** What the catalogs have said about each name. */
-  readonly #prints = new Map<string, string>();
-  /** performance.now() by which the rechecks so far will have been within their share. */
-  #earnedAt = 0;
-  #effects = new WeakMap<Traits, Effects>();
+  readonly #byName = new Map<string, Entry>();
+  /** Each statement's effects, and the names on which they rest. */
+  #known = new WeakMap<Traits, { effects: Effects; names: ReadonlySet<string> }>();
+  /** The statements that wait for a Check. The next question covers all of them. */
+  readonly #waiting = new Set<Traits>();
+  /** The last Stamps.lull, and values of performance.now() between which it has certainly lasted. */
+  #lull = { id: null as string | null, from: Infinity, to: 0 };
   /** The statements for which effectsOf() has searched the names that are known. */
   #tried = new WeakSet<Traits>();
   #since = 0;
@@ -67,8 +92,8 @@ export class StoredCode {
 
   /** Undefined if the statement's names have not been looked up recently. */
   effectsOf(traits: Traits): Effects | undefined {
-    if (this.isOutdated) return undefined;
-    const known = this.#effects.get(traits);
+    if (this.#isOutdated) return undefined;
+    const known = this.#known.get(traits)?.effects;
     if (known !== undefined || this.#tried.has(traits)) return known;
     this.#tried.add(traits);
     return this.#derive(traits, new Set());
@@ -76,78 +101,102 @@ export class StoredCode {
 
   /**
    * Reads what is not known yet from the catalogs. Only one session does so at a time.
-   * @param asOf if `mayRecheck`, the answer includes all DDL before this value of performance.now()
-   * @throws the errors of `run`
+   * @throws the errors of `run` and `check`
    */
-  async lookUp(statements: readonly Traits[], run: Run, asOf = 0): Promise<Effects[]> {
-    while (this.#lookingUp !== null) await Promise.allSettled([this.#lookingUp]);
-    this.#lookingUp = this.#complete(statements, run, asOf);
-    try {
-      await this.#lookingUp;
-      return statements.map((traits) => this.#effects.get(traits)!);
-    } finally {
-      this.#lookingUp = null;
+  async lookUp(statements: readonly Traits[], run: Run, check?: Check): Promise<Effects[]> {
+    const isKnown = (traits: Traits): boolean =>
+      this.effectsOf(traits) !== undefined && this.#unchecked([traits], check?.asOf).length === 0;
+    while (this.#lookingUp !== null && !statements.every(isKnown)) {
+      if (check !== undefined) for (const traits of statements) this.#waiting.add(traits);
+      await this.#lookingUp.catch(() => undefined);
     }
+    if (!statements.every(isKnown))
+      try {
+        await (this.#lookingUp = this.#complete(statements, run, check));
+      } finally {
+        this.#lookingUp = null;
+      }
+    return statements.map((traits) => this.#known.get(traits)!.effects);
   }
 
-  get isOutdated(): boolean {
+  /** Whether Checks have shown that nothing was committed between two values of performance.now(). */
+  wasInLull(from: number, to: number): boolean {
+    return this.#lull.from <= from && to < this.#lull.to;
+  }
+
+  get #isOutdated(): boolean {
     return this.#since <= definitionsChangedAt || performance.now() - this.#since > KEPT_MS;
   }
 
-  get mayRecheck(): boolean {
-    return (this.#earnedAt - performance.now()) * RECHECKS.share < RECHECKS.savedMs;
+  /** The names of these statements whose code may have changed before `asOf`. */
+  #unchecked(statements: Iterable<Traits>, asOf = -Infinity): string[] {
+    const { id, to } = this.#lull;
+    const found = new Set<string>();
+    for (const traits of statements)
+      for (const name of this.#known.get(traits)?.names ?? []) {
+        const { checkedAt, lull } = this.#byName.get(name)!;
+        if ((lull !== null && lull === id ? to : checkedAt) <= asOf) found.add(name);
+      }
+    return [...found];
   }
 
-  /** Reads all cached names again, in one query. */
-  async #recheck(run: Run): Promise<void> {
-    const began = performance.now();
-    const names = [...this.#prints.keys()];
-    const found = await this.#read(names, run).catch((error: unknown) => {
-      // A table is locked, perhaps by DDL.
-      if (error instanceof UpstreamError) return null;
-      throw error;
-    });
-    const now = performance.now();
-    this.#earnedAt = Math.max(this.#earnedAt, now) + (now - began) / RECHECKS.share;
-    if (found?.every((rows, i) => printOf(rows) === this.#prints.get(names[i]!)) === true)
-      this.checkedAt = began;
-    else this.#since = -Infinity;
+  #forget(): void {
+    this.#byName.clear();
+    this.#known = new WeakMap();
+    this.#tried = new WeakSet();
+    this.#since = performance.now();
   }
 
-  /** Returns the rows of each name, without its number. */
-  async #read(names: readonly string[], run: Run): Promise<Rows[]> {
-    const found = names.map((): Rows => []);
-    for (const [number, ...row] of await run(codeQuery(names, this.#mayLock)))
-      found[Number(number) - 1]!.push(row);
-    return found;
-  }
-
-  async #complete(statements: readonly Traits[], run: Run, asOf: number): Promise<void> {
-    if (this.checkedAt < asOf && !this.isOutdated && this.mayRecheck) await this.#recheck(run);
-    if (this.isOutdated) {
-      this.#byName.clear();
-      this.#prints.clear();
-      this.#effects = new WeakMap();
-      this.#tried = new WeakSet();
-      this.#since = this.checkedAt = performance.now();
-    }
+  async #complete(statements: readonly Traits[], run: Run, check?: Check): Promise<void> {
+    if (this.#isOutdated) this.#forget();
     for (;;) {
       const missing = new Set<string>();
-      for (const traits of statements)
-        if (!this.#effects.has(traits)) this.#derive(traits, missing);
-      if (missing.size === 0) return;
-      const names = [...missing];
-      for (const [i, rows] of (await this.#read(names, run)).entries()) {
-        const name = names[i]!;
-        const codes = rows.map(([onWrite, kind, text]) => ({
-          ...codeOf(kind as CodeKind, Buffer.from(text!, 'hex').toString()),
-          onWrite: onWrite === 't',
-          ...(name === ANY && { names: [], showsChange: false, needsPrimary: false }),
-        }));
-        this.#byName.set(name, codes);
-        this.#prints.set(name, printOf(rows));
-      }
+      for (const traits of statements) if (!this.#known.has(traits)) this.#derive(traits, missing);
+      if (missing.size > 0) await this.#read([...missing], run, check);
+      else if (this.#unchecked(statements, check?.asOf).length === 0) return;
+      else await this.#check(statements, check!);
     }
+  }
+
+  async #read(names: readonly string[], run: Run, check?: Check): Promise<void> {
+    // The stamps come first, so that they are never newer than the code.
+    const { stamps = [], ...when } =
+      check === undefined ? UNCHECKED : await this.#ask(names, check);
+    const entries = names.map((_, i): Entry => ({ codes: [], stamp: stamps[i], ...when }));
+    for (const [number, onWrite, kind, text] of await run(codeQuery(names, this.#mayLock))) {
+      const i = Number(number) - 1;
+      entries[i]!.codes.push({
+        ...codeOf(kind as CodeKind, Buffer.from(text!, 'hex').toString()),
+        onWrite: onWrite === 't',
+        ...(names[i] === ANY && { names: [], showsChange: false, needsPrimary: false }),
+      });
+    }
+    for (const [i, name] of names.entries()) this.#byName.set(name, entries[i]!);
+  }
+
+  /** Forgets everything if one name has changed, because a renamed object changes the text of others. */
+  async #check(statements: readonly Traits[], check: Check): Promise<void> {
+    // Other sessions may be coming to rest in the same turn of the event loop.
+    await setImmediate();
+    const names = this.#unchecked([...statements, ...this.#waiting], Infinity);
+    this.#waiting.clear();
+    const entries = names.map((name) => this.#byName.get(name)!);
+    const { id, from, to } = this.#lull;
+    const mayLast = from < to && entries.every(({ lull }) => lull === id);
+    const { stamps, checkedAt, lull } = await this.#ask(mayLast ? [] : names, check);
+    for (const [i, stamp] of stamps.entries()) {
+      if (entries[i]!.stamp !== stamp) return this.#forget();
+      Object.assign(entries[i]!, { checkedAt, lull });
+    }
+  }
+
+  async #ask(names: readonly string[], check: Check): Promise<Stamps & { checkedAt: number }> {
+    const checkedAt = performance.now();
+    const { stamps, lull } = await check.readStamps(names);
+    if (lull !== null && lull === this.#lull.id) this.#lull.to = checkedAt;
+    else
+      this.#lull = { id: lull, from: lull === null ? Infinity : performance.now(), to: checkedAt };
+    return { stamps, lull, checkedAt };
   }
 
   /** Returns undefined if there are `missing` names, which it adds. */
@@ -157,13 +206,14 @@ export class StoredCode {
     for (const name of fields) names.push(FIELD + name);
     if (traits.isOpaque) names.push(ANY);
     if (traits.defines) names.push(DDL);
-    const all = this.#reach(
+    const [all, reached] = this.#reach(
       names.filter((name) => !name.includes('\ufffd')),
       !traits.reads,
       missing,
     );
     if (missing.size > 0) return undefined;
     const effects = {
+      version: [...reached].map((name) => this.#byName.get(name)!.stamp).join(),
       runsCode: all.some(({ runsCode }) => runsCode),
       leavesState: all.some(({ leavesState }) => leavesState) || traits.isOpaque,
       showsChange: all.some(({ showsChange }) => showsChange),
@@ -173,24 +223,24 @@ export class StoredCode {
       tie: all.find(({ tie }) => tie !== null)?.tie ?? null,
       needsPrimary: all.some(({ needsPrimary }) => needsPrimary),
     };
-    this.#effects.set(traits, effects);
+    this.#known.set(traits, { effects, names: reached });
     return effects;
   }
 
-  /** Returns the code reachable from the names `first`. Adds uncached names to `missing`. */
-  #reach(first: readonly string[], writes: boolean, missing: Set<string>): Code[] {
+  /** Returns the code and the names reachable from `first`. Adds uncached names to `missing`. */
+  #reach(first: readonly string[], writes: boolean, missing: Set<string>): [Code[], Set<string>] {
     const reached: Code[] = [];
     const names = new Set(first);
     for (const name of names) {
       if (!this.#byName.has(name)) missing.add(name);
-      for (const code of this.#byName.get(name) ?? []) {
+      for (const code of this.#byName.get(name)?.codes ?? []) {
         if (code.onWrite && !writes) continue;
         if (code.writes && !writes) return this.#reach(first, true, missing);
         reached.push(code);
         for (const further of code.names) names.add(further);
       }
     }
-    return reached;
+    return [reached, names];
   }
 }
 

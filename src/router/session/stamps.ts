@@ -1,0 +1,41 @@
+/** Asks a server whether stored code has changed. This precedes most hand-overs, so it has to be cheap. */
+import { randomBytes } from 'node:crypto';
+import { cstring, message } from '../../wire/buffer.ts';
+import type { Backend } from '../servers/backend.ts';
+import { ANY, packed, stampOfAny, STAMPS } from '../sql/code-query.ts';
+import type { Stamps } from '../sql/stored-code.ts';
+import { FUNCTION_CALL } from '../sql/traits.ts';
+import { Prepared } from './prepared.ts';
+
+/** Planning STAMPS takes longer than running it. Clients see it no more than each other's statements. */
+export const STAMPS_NAME = `pgorbit_${randomBytes(8).toString('hex')}`;
+const CLOSE = Buffer.concat([message('C', cstring(`S${STAMPS_NAME}`)), message('S')]);
+const SNAPSHOT = 'select pg_catalog.pg_current_snapshot()';
+const SETTINGS = `set local search_path = pg_catalog, pg_temp; set local jit = off;
+  set local enable_seqscan = off; set local plan_cache_mode = force_generic_plan; set local statement_timeout = 0`;
+
+/** @throws like Backend.run() */
+export async function readStamps(backend: Backend, names: readonly string[]): Promise<Stamps> {
+  const statements = [SNAPSHOT];
+  if (names.length > 0) {
+    statements.unshift(SETTINGS);
+    if (!backend.prepared.has(STAMPS_NAME)) {
+      backend.exchange(CLOSE, () => undefined).catch(() => undefined);
+      const parse = message('P', cstring(STAMPS_NAME));
+      backend.prepared.set(STAMPS_NAME, new Prepared(parse, FUNCTION_CALL));
+      statements.push(`prepare ${STAMPS_NAME}(text) as ${STAMPS}`);
+    }
+    statements.push(`execute ${STAMPS_NAME}(${packed(names)})`);
+    if (names.includes(ANY)) statements.push(stampOfAny(names.indexOf(ANY) + 1));
+  }
+  const [first, ...rows] = await backend.runPlainly(statements.join('; ')).catch((error) => {
+    // Stored code may have run DEALLOCATE.
+    backend.prepared.delete(STAMPS_NAME);
+    throw error;
+  });
+  const stamps = names.map(() => '');
+  for (const [number, stamp] of rows) stamps[Number(number) - 1] = stamp ?? '';
+  // A replica does not list the transactions in progress, so one of them might end unnoticed.
+  const [oldest, next] = first![0]!.split(':');
+  return { stamps, lull: oldest === next ? next! : null };
+}
