@@ -569,11 +569,14 @@ export class Servers {
     throw this.#noServer();
   }
 
-  /** The session is outside a transaction: others may take its connection. */
-  rests(backend: Backend): void {
+  /**
+   * The session is outside a transaction: others may take its connection.
+   * @param hasRun false if only the router's own queries have run since the last call
+   */
+  rests(backend: Backend, hasRun = true): void {
     const server = this.#serverOf.get(backend);
     if (server === undefined) return;
-    server.transactions += 1;
+    if (hasRun) server.transactions += 1;
     if (!server.reserve.has(backend) && !server.forAdmins.has(backend)) server.pool.rests(backend);
     else void backend.user?.yieldBackend();
   }

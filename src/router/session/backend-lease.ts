@@ -56,6 +56,8 @@ export class BackendLease {
   #wasTerminated = false;
   /** The number of the next request at the last call of mayBeIdle(). */
   #seenAt = 0;
+  /** Likewise at the last call of Backends.rests(). */
+  #restedAt = -1;
 
   /** @param backend the connection with which the session begins; the client knows its parameters */
   constructor(holder: LeaseHolder, backends: Backends, backend: Backend) {
@@ -105,8 +107,10 @@ export class BackendLease {
     tracker.transactionEnded();
     if (tracker.reading !== null || this.cancels.sending > 0 || this.yielding !== null) return;
     const work = tracker.stale === 'yes' ? tracker.read(backend) : tracker.restoreName(backend);
-    if (work === null) this.#backends.rests(backend);
-    else void work.then(() => this.#holder.answered());
+    if (work !== null) return void work.then(() => this.#holder.answered());
+    const before = this.#restedAt;
+    this.#restedAt = this.#holder.conversation.request;
+    this.#backends.rests(backend, this.#restedAt !== before);
   }
 
   /** Uses a pause of the client to read what a crash would lose. */

@@ -25,8 +25,8 @@ export interface Backends {
   acquire(options: AcquireOptions): Promise<Backend>;
   /** Whether acquire() would choose the replica of this connection. */
   suits(backend: Backend, options: AcquireOptions): Promise<boolean>;
-  /** The session that uses the connection is outside a transaction: others may take it. */
-  rests(backend: Backend): void;
+  /** As in Servers. */
+  rests(backend: Backend, hasRun: boolean): void;
   /** The session has ended, or has moved to another connection. */
   release(backend: Backend, usable: boolean): void;
   /** Whether the server of a lost connection goes on running. */

@@ -89,7 +89,7 @@ export class RouterSessions implements Sessions {
       readOnly,
       acquire: (options) => servers.acquire(login, options),
       suits: (backend, options) => servers.suits(backend, login, options),
-      rests: (backend) => servers.rests(backend),
+      rests: (backend, hasRun) => servers.rests(backend, hasRun),
       release: (backend, usable) => servers.release(backend, usable),
       isRunning: (backend) => servers.acceptsLogins(backend),
       confirm: (backend) => servers.confirm(backend),

@@ -2,6 +2,7 @@
  * Tracks a session's state, such as its settings and temporary tables. Reading the state from the
  * server takes a millisecond or more, so it is read only after a change that can't be followed.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { Backend } from '../servers/backend.ts';
 import { ADVISORY_LOCKS } from '../sql/changes.ts';
 import { COMPUTED, IN_PROCESS, LOADED, SEEDED, type Findings } from '../sql/code-words.ts';
@@ -458,7 +459,7 @@ export class StateTracker {
       for (const [i, effects] of found.entries()) {
         const traits = statements[i]!;
         const noted = this.#unchecked.get(traits);
-        if (effects.version !== noted?.version) this.#noteEffects(effects);
+        if (!isDeepStrictEqual(effects, noted)) this.#noteEffects(effects);
         if (noted != null && effects.version !== noted.version) {
           // Yet another version may have run in between, and have left what no reset removes.
           backend.isSpent = true;

@@ -163,13 +163,14 @@ const SUM = 'sum(hashtext(xmin::text))';
  * Each row has the position of a name in $1, and its stamp: a number that changes whenever its rows of
  * codeQuery() do. It takes some index probes, and locks no table. Whatever is attached to a relation
  * gets new rows in pg_depend when it is replaced. The relation's own row is left out, because TRUNCATE
- * changes it.
+ * changes it, and so are the views that merely use it.
  */
 export const STAMPS = `
   select number, (select ${SUM} from (
     select parts.* from pg_class c, lateral (
       select c.oid::text::xid
       union all select xmin from pg_depend where refclassid = 'pg_class'::regclass and refobjid = c.oid
+        and (classid, deptype) <> ('pg_rewrite'::regclass, 'n')
     ) as parts where relname = word::name and relpersistence <> 't'
     union all select parts.* from pg_type t, lateral (
       select t.xmin
