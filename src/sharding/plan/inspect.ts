@@ -211,6 +211,12 @@ export function nodesWithCopies(relations: readonly Relation[], isAlone = false)
   return first.filter((node) => others.every((nodes) => nodes.includes(node)));
 }
 
+/** It would run for each connection to a node, which serves many clients. */
+export const LOGIN_TRIGGER = notSupported(
+  'login triggers are not supported in a sharded cluster',
+  'Give the role or the database its settings with ALTER ROLE or ALTER DATABASE.',
+);
+
 /**
  * Checks the functions that a DDL statement calls, or that PostgreSQL is going to call later
  * although no statement names them.
@@ -224,8 +230,10 @@ export function checkDefinition(statement: Node, { tables, path }: Scope): void 
       named.flatMap((one) => tables.changedWith(one)).flatMap((one) => one.truncateTriggers),
     );
   }
-  if ('CreateEventTrigStmt' in statement)
+  if ('CreateEventTrigStmt' in statement) {
+    if (statement.CreateEventTrigStmt.eventname === 'login') throw LOGIN_TRIGGER;
     routines.check([lastName(statement.CreateEventTrigStmt.funcname)]);
+  }
   if ('CreateCastStmt' in statement)
     routines.check([lastName(statement.CreateCastStmt.func?.objname)]);
   if ('IndexStmt' in statement || 'CreateDomainStmt' in statement || 'AlterDomainStmt' in statement)
