@@ -2,13 +2,17 @@
  * Compares a sharded cluster of three datanodes with one plain server of the same version and
  * settings. All run on one machine, so the datanodes share its cores.
  */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Client } from 'pg';
 import { TestShards } from '../src/sharding/testing/test-shards.ts';
 import { TestPostgres } from '../src/wal/testing/postgres.ts';
+import { ROOT } from '../test/support/built.ts';
 import { cleanUpWith } from '../test/support/cleanup.ts';
 import { mustRun } from '../test/support/program.ts';
+import { buildRelease } from '../test/support/releases.ts';
 import {
   chosen,
   roundsOf,
@@ -36,18 +40,24 @@ type Step = (
   quick: boolean,
 ) => AsyncGenerator<[load: string, turns: Turns]>;
 
-const STEPS: Record<string, Step> = { selects: selectsByKey, transactions, queries, prisma };
+const STEPS: Record<string, Step> = {
+  selects: selectsByKey,
+  transactions,
+  queries,
+  prisma,
+  sequences,
+};
 
 export const bench: Bench = {
   summary: 'a sharded cluster beside one server',
   run: async (context) => {
     const all = [...Object.keys(STEPS), 'migration'];
-    // `transactions` includes `selects`.
+    // `transactions` includes `selects`, and `sequences` needs the git history.
     const steps = chosen(
       context,
       'steps',
       all,
-      all.filter((one) => one !== 'selects'),
+      all.filter((one) => one !== 'selects' && one !== 'sequences'),
     );
     const shards = await start(SETTINGS);
     const single = await TestPostgres.create(VERSION, { settings: SETTINGS });
@@ -188,6 +198,53 @@ async function* prisma(shards: TestShards, single: TestPostgres): ReturnType<Ste
       return throughput(shards.uri, ['-M', 'prepared', '-Done=1', '-Dnone=0', '-f', script]);
     }),
   ];
+}
+
+/** The last commit at which a crash of the gtm could give a value out again. */
+const UNSAFE = '3e194bf2';
+const DRAW = `select nextval('items_id_seq') as id \\gset
+insert into items values (:id, 'item');\n`;
+
+const SERVE = `
+import { TestShards } from './src/sharding/testing/test-shards.ts';
+const shards = await TestShards.start(...JSON.parse(process.argv[1]));
+// Ctrl-C reaches the benchmark too, which then ends this process in order.
+process.on('SIGINT', () => undefined);
+process.stdin.resume().on('end', () => shards.stop().finally(() => process.exit()));
+console.log(shards.uri);`;
+
+/** Starts a cluster with the sources in `cwd`, in a process of its own, and returns its URI. */
+async function startApart(cwd: string, settings: typeof SETTINGS): Promise<string> {
+  const choices = JSON.stringify([VERSION, { settings, isShared: true }]);
+  const child = spawn(process.execPath, ['--input-type=module', '-e', SERVE, choices], {
+    cwd,
+    stdio: ['pipe', 'pipe', 'inherit'],
+  });
+  const ended = once(child, 'exit');
+  cleanUpWith(async () => {
+    child.stdin.end();
+    await ended;
+  });
+  const [output] = (await Promise.race([once(child.stdout, 'data'), ended])) as unknown[];
+  if (!Buffer.isBuffer(output)) throw new Error(`the cluster of ${cwd} has not started`);
+  return output.toString().trim();
+}
+
+/** The cost of safe sequences. This keeps `fsync` on, because they wait for the gtm's WAL. */
+async function* sequences(_: TestShards, single: TestPostgres): ReturnType<Step> {
+  const settings = { ...SETTINGS, fsync: 'on' };
+  const both = {
+    cluster: await startApart(ROOT, settings),
+    [UNSAFE]: await startApart(await buildRelease(UNSAFE), settings),
+  };
+  for (const uri of Object.values(both))
+    await psql(uri, 'create table items (id bigserial primary key, name text)');
+  const [serial, draw] = [join(single.dir, 'serial.sql'), join(single.dir, 'draw.sql')];
+  await writeFile(serial, "insert into items (name) values ('item');\n");
+  await writeFile(draw, DRAW);
+  yield ['insert with a serial key', pgbench(both, '-f', serial)];
+  yield ['nextval, then insert', pgbench(both, '-f', draw)];
+  yield ['nextval, then insert, prepared', pgbench(both, '-M', 'prepared', '-f', draw)];
 }
 
 async function* queries(
