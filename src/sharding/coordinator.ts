@@ -163,6 +163,7 @@ export class Coordinator implements Sessions {
           barrier: this.#barrier,
           commits: this.#commits,
           decisions: decisions.get(gtm.login)!,
+          hasMarks: () => this.#options.hasMarks?.() === true,
           markBarrier: (name, pause) => this.#markBarrier(name, pause),
           waitsForLock: (id) => waitsForLock(id, (ask) => this.#onNodes(ask)),
           signal: (signal) => this.#peers.send(signal),

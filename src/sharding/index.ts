@@ -29,4 +29,5 @@ export { activityOf, markMoment, type MarkedNode, type Moment } from './commit/m
 export { awaitedBarriers, postedMoments, postMoment } from './commit/mark-board.ts';
 export { finishTransactions, forgetOutcomes, preparedOn } from './commit/recovery.ts';
 export { DatanodeSetUp } from './compat.ts';
+export { logAllSequences } from './execute/unlogged-sequences.ts';
 export { onAll } from './nodes.ts';

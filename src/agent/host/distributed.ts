@@ -8,6 +8,7 @@ import { isAway, SqlSession } from '../../engine/sql.ts';
 import type { ClusterDocument } from '../../model/api.ts';
 import {
   listDatanodes,
+  logAllSequences,
   requireUnused,
   type Connect,
   type Primary,
@@ -33,6 +34,8 @@ export interface Distributed {
 
 /** A failure to set up Citus is reported once it has happened this many times in a row. */
 const FAILURES = 5;
+/** How often it looks for unlogged sequences once it has found none left. */
+const SEQUENCES_MS = 300_000;
 
 /**
  * Starts the periodic tasks for the sharded clusters whose gtm has its primary on this host.
@@ -79,6 +82,20 @@ function startTasks(
     });
   life.every(2_000, 'finishing distributed transactions', byDefault(finishTransactions));
   life.every(60_000, 'forgetting distributed transactions', byDefault(forgetOutcomes, true));
+
+  const sequencesDue = new Map<string, number>();
+  const logSequences = async (name: string): Promise<void> => {
+    const primary = writablePrimary(agent(), name, life.signal);
+    if (primary === null || performance.now() < (sequencesDue.get(name) ?? 0)) return;
+    await logAllSequences(primary.connect);
+    sequencesDue.set(name, performance.now() + SEQUENCES_MS);
+  };
+  // With Citus, the datanodes draw values too.
+  const drawing = ({ name, usesCitus, sharding }: Gtm): string[] =>
+    usesCitus ? [name, ...sharding.datanodes] : [name];
+  life.every(5_000, 'making sequences logged', () =>
+    allEnded(gtmsHere(agent()).flatMap(drawing).map(logSequences)),
+  );
 
   const upkeeps = new Map<string, CitusUpkeep>();
   const withCitus = (work: keyof CitusUpkeep) =>

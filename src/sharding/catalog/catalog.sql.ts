@@ -3,6 +3,7 @@
  * and the outcomes of distributed transactions. They are in `pg_catalog`, as in Postgres-XC, so
  * that every search path contains them, and pg_dump does not dump them.
  */
+import { GATE, SET_UP_GATE } from '../commit/gate.ts';
 import { EXEMPT_INDEXES } from './compat.ts';
 import {
   CHANNEL,
@@ -100,7 +101,7 @@ create or replace view pg_catalog.pgxc_recovered_xacts as
   select * from pg_catalog.pgxc_transaction where recovered is not null;
 create table if not exists pg_catalog.pgxc_barrier ();
 -- A mark locks this to hold decisions back. A lock on pgxc_transaction would have to wait for VACUUM.
-create table if not exists pg_catalog.pgxc_decision_lock ();
+create table if not exists pg_catalog.pgxc_decision_lock ();${SET_UP_GATE}
 create table if not exists pg_catalog.pgxc_map as select 0::int8 as version;
 create table if not exists pg_catalog.pgxc_last_move as select 0::int8 as version, '{}'::oid[] as tables;
 do $$ begin
@@ -217,7 +218,7 @@ create or replace function pg_catalog.create_distributed_table(table_name regcla
 language sql as $$ select pg_catalog.create_reference_table(table_name) $$;
 ${DEFINITION_FUNCTIONS}${TOUCHED}${VIEW_RIGHTS}
 
-${markAsBuiltIn(['pgxc_class', 'pgxc_group', 'pgxc_transaction', 'pgxc_barrier', 'pgxc_map', 'pgxc_last_move', 'pgxc_recovered_xacts', 'pgxc_exempt'])}
+${markAsBuiltIn(['pgxc_class', 'pgxc_group', 'pgxc_transaction', 'pgxc_barrier', 'pgxc_map', 'pgxc_last_move', 'pgxc_recovered_xacts', 'pgxc_exempt', GATE])}
 notify ${CHANNEL};
 `;
 

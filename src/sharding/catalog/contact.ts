@@ -3,34 +3,56 @@
  * each coordinator (database.ts), so one that has had an answer from the gtm within that time has missed
  * none. Any other goes on only with the datanodes on which no DDL has committed since its last answer.
  * To tell that, DDL leaves the gtm's WAL position on the datanodes.
+ *
+ * DDL can't see a coordinator whose connection has ended on the gtm, perhaps unnoticed at the other end.
+ * But the gtm counts each such end before the process disappears, so DDL waits while the count is new.
  */
+import { OWN_STATEMENT } from '../../engine/own-statement.ts';
 import type { Backend } from '../../router/servers/backend.ts';
 import { sleep } from '../../system/lifecycle.ts';
+import { ClientError } from '../../wire/server.ts';
 import { GTM, isConnectionLost } from '../nodes.ts';
+import type { Proofs } from './proofs.ts';
 
 /** How long DDL waits for a coordinator that does not answer. */
 export const PATIENCE_MS = 2_000;
-const VALID_MS = PATIENCE_MS * 0.75;
+/** How long a coordinator relies on an answer. DDL waits a little longer, since clocks differ in speed. */
+const VALID_MS = 250;
+const EXPIRED_MS = 260;
 /** A busy coordinator asks again this early, so that no statement has to wait. */
-const RENEW_MS = PATIENCE_MS * 0.25;
+const RENEW_MS = 100;
 /** If the gtm takes longer to answer, the datanodes are asked. */
 const SLOW_MS = 100;
 
 /** It includes the timeline, because a failover may use the end of the WAL again. */
 const position = (lsn: string): string => `
-select ('x' || left(pg_walfile_name(lsn), 8))::bit(32)::int8 * 18446744073709551616 + (lsn - '0/0') from ${lsn}() as lsn`;
+select ('x' || left(pg_walfile_name(lsn), 8))::bit(32)::int8 * 18446744073709551616 + (lsn - '0/0'),
+  (select concat_ws(' ', sessions_abandoned, sessions_fatal, sessions_killed, stats_reset)
+    from pg_stat_database where datname = current_database())
+from ${lsn}() as lsn`;
 /** For DDL whose coordinator has notified the others. */
-export const ANNOUNCED = position('pg_current_wal_insert_lsn');
+const ANNOUNCED = position('pg_current_wal_insert_lsn');
 /** No crash takes it back. */
 const HEARD = position('pg_current_wal_flush_lsn');
 
-/** For each database of a datanode. A role that stores a wrong position only makes coordinators wait for the gtm. */
+const NOTE = `${OWN_STATEMENT}defined */`;
+
+/** For each database of a datanode. */
 export const SET_UP_CONTACT = `
-create table if not exists pg_catalog.pgxc_defined (announced numeric not null);
+do $$ begin
+  create table if not exists pg_catalog.pgxc_defined (announced numeric not null);
+  -- A publication FOR ALL TABLES includes this table, and would not allow DELETE without an identity.
+  if (select relreplident <> 'f' from pg_class where oid = 'pg_catalog.pgxc_defined'::regclass) then
+    alter table pg_catalog.pgxc_defined replica identity full;
+  end if;
+end $$;
 
 create or replace function pg_catalog.pgxc_note_definitions(latest numeric) returns void security definer
 language plpgsql set search_path = pg_catalog, pg_temp as $$
 begin
+  if not (starts_with(current_query(), '${NOTE}') and pgxc_is_coordinator()) then
+    raise insufficient_privilege using message = 'only coordinators can note a change of definitions';
+  end if;
   insert into pgxc_defined values (latest);
   -- With an older snapshot, this could conflict with other DDL.
   if current_setting('transaction_isolation') = 'read committed' then
@@ -52,9 +74,19 @@ async function isSetUp(datanode: Backend): Promise<boolean> {
 }
 
 /** @param datanode the connection of a transaction that is about to commit DDL */
-export async function noteDefinitions(datanode: Backend, announced: string): Promise<void> {
-  if (await isSetUp(datanode))
-    await datanode.run(`select pg_catalog.pgxc_note_definitions('${announced}')`);
+export async function noteDefinitions(
+  node: string,
+  datanode: Backend,
+  announced: string,
+  proofs: Proofs,
+): Promise<void> {
+  if (!(await isSetUp(datanode))) return;
+  const proof = await proofs.for(node, datanode);
+  if (proof === null)
+    throw new ClientError('40001', `datanode "${node}" does not recognize the coordinator yet`, {
+      hint: 'Run the transaction again.',
+    });
+  await datanode.run(`${NOTE} ${proof}; select pg_catalog.pgxc_note_definitions('${announced}')`);
 }
 
 export class Contact {
@@ -62,6 +94,8 @@ export class Contact {
   readonly #connect: (node: string) => Promise<Backend>;
   /** The last question that the gtm has answered: where and when it was asked, and the answer. */
   #last: { gtm: Backend; at: number; heard: bigint } | null = null;
+  /** The gtm's count of the connections that have ended abnormally, and when it was first seen. */
+  #ended: { gtm: Backend; count: string; at: number } | null = null;
   #renewal: { done: Promise<void>; doneOrSlow: Promise<unknown> } | null = null;
   /** The connections to datanodes, which exist only while the gtm does not answer. */
   readonly #datanodes = new Map<string, Promise<Backend>>();
@@ -75,9 +109,28 @@ export class Contact {
   /** The notifications of all earlier DDL arrive before the answer. */
   async ask(gtm: Backend): Promise<void> {
     const at = performance.now();
-    const [[heard] = []] = await gtm.runPlainly(HEARD);
-    this.#last = { gtm, at, heard: BigInt(heard!) };
+    const heard = await this.#read(gtm, HEARD);
+    this.#last = { gtm, at, heard: BigInt(heard) };
     this.close();
+  }
+
+  /**
+   * For DDL that the connected coordinators have heard of. Waits until no other one relies on an answer.
+   * @returns the position for noteDefinitions()
+   */
+  async outlast(gtm: Backend): Promise<string> {
+    const announced = await this.#read(gtm, ANNOUNCED);
+    const left = this.#ended!.at + EXPIRED_MS - performance.now();
+    if (left > 0) await sleep(left);
+    return announced;
+  }
+
+  /** A new connection may lead to a new run of the server, which knows nothing of earlier ones. */
+  async #read(gtm: Backend, query: string): Promise<string> {
+    const [[lsn, count] = []] = await gtm.runPlainly(query);
+    if (this.#ended?.gtm !== gtm || this.#ended.count !== count)
+      this.#ended = { gtm, count: count!, at: performance.now() };
+    return lsn!;
   }
 
   /**

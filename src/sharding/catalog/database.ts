@@ -15,7 +15,7 @@ import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
 import { GTM, onAll } from '../nodes.ts';
 import { Analyst } from '../plan/analysis.ts';
-import { ANNOUNCED, Contact, noteDefinitions, PATIENCE_MS } from './contact.ts';
+import { Contact, noteDefinitions, PATIENCE_MS } from './contact.ts';
 import { CHANNEL, READ_BUILT_IN } from './definitions.sql.ts';
 import {
   ALL_DEFINITIONS,
@@ -288,10 +288,11 @@ export class Database {
   }
 
   /** To be called after announce() and before the commit, with the transaction's other connections. */
-  async announceTo(datanodes: readonly Backend[]): Promise<void> {
-    if (datanodes.length === 0) return;
-    const [[announced] = []] = await (await this.#open()).run(ANNOUNCED);
-    await onAll(datanodes.map((datanode) => noteDefinitions(datanode, announced!)));
+  async announceTo(datanodes: readonly { node: string; backend: Backend }[]): Promise<void> {
+    const announced = await this.contact.outlast(await this.#open());
+    await onAll(
+      datanodes.map(({ node, backend }) => noteDefinitions(node, backend, announced, this.proofs)),
+    );
   }
 
   /** Reads definitions on a connection to the gtm, which sees the changes of its transaction. */
@@ -328,7 +329,8 @@ export class Database {
     this.#closed = true;
     this.contact.close();
     void this.#control?.then(
-      (backend) => backend.close(),
+      // Any other end would delay DDL (contact.ts).
+      (backend) => backend.terminate(),
       () => undefined,
     );
   }

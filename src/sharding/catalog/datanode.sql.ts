@@ -1,4 +1,6 @@
 /** What coordinators need on the datanodes, and the functions with which they move rows. */
+import { GATE, SET_UP_GATE } from '../commit/gate.ts';
+import { markAsBuiltIn } from './catalog.sql.ts';
 import { SET_UP_CONTACT } from './contact.ts';
 import { SET_UP_COPIES } from './copies.sql.ts';
 import { BY_INDEX } from './definitions.sql.ts';
@@ -121,6 +123,8 @@ export const SET_UP_DATANODE =
   SET_UP_COPIES +
   SET_UP_STAND_INS +
   SET_UP_CONTACT +
+  SET_UP_GATE +
+  markAsBuiltIn([GATE]) +
   GUARD +
   SUSPEND;
 

@@ -2,6 +2,7 @@ import type { Client } from 'pg';
 import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished } from 'vitest';
 import { cancel, failure, value } from '../../router/testing/test-router.ts';
 import { suiteVersions, type TestPostgres } from '../../wal/testing/postgres.ts';
+import { logAllSequences } from '../execute/unlogged-sequences.ts';
 import { GTM } from '../nodes.ts';
 import { describeEngines } from '../testing/engines.ts';
 import { TestShards } from '../testing/test-shards.ts';
@@ -14,6 +15,7 @@ const WAYS = [
   [`select ${NEXT}`],
   ['set synchronous_commit = off', `select ${NEXT}`],
   ['begin', `select ${NEXT}`],
+  [`select ${NEXT} + 0`],
   ['insert into invoices (tenant) values (1)'],
   [`insert into invoices values (1, ${NEXT})`],
   ['insert into invoices (tenant) select 1 from generate_series(1, 2)'],
@@ -181,6 +183,26 @@ describeEngines(suiteVersions(18), (engine, version) => {
     expect(await value(await session(), sql)).toBeGreaterThan(1);
   });
 
+  it('makes an existing sequence logged, but gives way to a client that uses it', async () => {
+    const direct = await gtm.connect();
+    onTestFinished(() => direct.end());
+    await direct.query(`set citus.enable_ddl_propagation = off;
+      create unlogged sequence "Busy"; create unlogged sequence idle; select nextval('idle')`);
+    await direct.query(`begin; select nextval('"Busy"')`);
+    const log = (): Promise<void> => logAllSequences(shards.primaries.gtm.connect);
+    const left =
+      "select string_agg(relname, ',') from pg_class where relkind = 'S' and relpersistence = 'u'";
+    await expect(log()).rejects.toThrow('lock timeout');
+    expect(await gtm.value(left)).toBe('Busy');
+    await direct.query('commit');
+    await log();
+    const client = await session();
+    const draw = `select least(nextval('"Busy"'), nextval('idle'))::int`;
+    expect(await value(client, draw)).toBe(2);
+    await crash();
+    expect(await value(await session(), draw)).toBeGreaterThan(2);
+  });
+
   it
     .runIf(engine === 'citus')
     .each([
@@ -203,6 +225,41 @@ describeEngines(suiteVersions(18), (engine, version) => {
   });
 
   if (engine === 'citus') return;
+
+  it('secures the value of a row whose session has synchronous_commit = off', async () => {
+    const client = await session();
+    await client.query('set synchronous_commit = off');
+    const regain = await loseQuorum();
+    await drawElsewhere();
+    const answer = client.query('insert into invoices (tenant) values (1)');
+    await gtm.until(WAITING, '1');
+    expect(await value(await session(), 'select count(*)::int from invoices')).toBe(1);
+    await regain();
+    await answer;
+  });
+
+  it('answers SELECT nextval() like a server, and mostly with one query', async () => {
+    const client = await session();
+    const ask = async (one: Client, text: string, choices: object): Promise<unknown> => {
+      await one.query("select setval('numbers', 41)");
+      const { fields, rows, command, rowCount } = await one.query({ text, ...choices });
+      return [fields, rows, command, rowCount, await value(one, 'select lastval()')];
+    };
+    const direct = await gtm.connect();
+    onTestFinished(() => direct.end());
+    for (const text of [`select ${NEXT}`, `SELECT pg_catalog.${NEXT} AS Next_1;`])
+      for (const choices of [{}, { name: text }, { queryMode: 'extended', binary: true }])
+        expect(await ask(client, text, choices)).toEqual(await ask(direct, text, choices));
+    expect(await failure(client.query("select nextval('missing')"))).toBe('42P01');
+    const lastQuestion =
+      "select max(query_start)::text from pg_stat_activity where query like '%execute positions'";
+    const questions = new Set<string>();
+    for (let i = 0; i < 100; i += 1) {
+      await client.query(`select ${NEXT}`);
+      questions.add(await gtm.value(lastQuestion));
+    }
+    expect(questions.size).toBeLessThan(30);
+  });
 
   it('commits on the gtm only for the records of the sequence', async () => {
     const client = await session();

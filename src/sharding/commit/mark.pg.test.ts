@@ -1,5 +1,6 @@
 /** test/sharded-recovery.pg.test.ts restores marks. These are the cases that it meets only by chance. */
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { sleep } from '../../system/lifecycle.ts';
 import { suiteVersions } from '../../wal/testing/postgres.ts';
 import { GTM } from '../nodes.ts';
 import { RulesCluster } from '../testing/rules-cluster.ts';
@@ -59,6 +60,48 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     let modes: unknown;
     await mark(nodesWith(async () => (modes = await gtm.query(held))));
     expect(modes).toEqual([{ mode: 'ExclusiveLock' }]);
+  });
+
+  it.each(['insert into t values (1)', 'select lo_create(0)'])(
+    'holds back a commit on one node, which may follow one after a position: %s',
+    async (sql) => {
+      await run(TABLE);
+      const port = await cluster.shards.addCoordinator({ hasMarks: () => true, isEventual: true });
+      const writer = await cluster.session({ port });
+      let written = run(sql, writer);
+      let first: unknown;
+      const nodes = nodesWith(async () => {
+        written = run(sql, writer);
+        first = await Promise.race([written, sleep(20).then(() => 'the mark')]);
+      });
+      const attempt = async (): Promise<unknown> => {
+        await written;
+        return markMoment(nodes, 'postgres');
+      };
+      await expect.poll(attempt).toBeDefined();
+      expect(first).toBe('the mark');
+      await written;
+    },
+  );
+
+  it('lets any role pass the gate of commits', async () => {
+    await run(`${TABLE}; grant insert on t to reader`);
+    const port = await cluster.shards.addCoordinator({ hasMarks: () => true });
+    const writer = await cluster.session({ port });
+    await run("set role reader; set lock_timeout = '1ms'", writer);
+    const holders = [];
+    for (const node of ['dn1', 'dn2', 'dn3']) {
+      const holder = await cluster.shards.servers.get(node)!.connect();
+      onTestFinished(() => holder.end());
+      await holder.query('begin; lock pgxc_commit_gate in exclusive mode');
+      holders.push(holder);
+    }
+    const inserted = run('insert into t values (1)', writer);
+    await cluster.untilBlocked();
+    expect(await run('table t')).toEqual([]);
+    for (const holder of holders) await holder.query('rollback');
+    await inserted;
+    expect(await run('table t')).toEqual(['1']);
   });
 
   it('names a session that keeps it from its lock', async () => {
@@ -127,7 +170,9 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
       nodesWith(() => run(WRITE)),
       'postgres',
     );
-    await expect(stalled).rejects.toThrow(/SAVEPOINT|terminat|not queryable|lock timeout/);
+    await expect(stalled).rejects.toThrow(
+      /has let commits go on|terminat|not queryable|lock timeout/,
+    );
     await run(WRITE);
     expect(Number(await run('select count(*) from t'))).toBeGreaterThanOrEqual(9);
   });

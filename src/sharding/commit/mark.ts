@@ -1,12 +1,14 @@
 /**
  * Finds a position in the WAL of each node, such that a restore to all of them has every transaction
- * on all its datanodes or on none. docs/architecture/sharding.md has the argument.
+ * on all its datanodes or on none, and with the default engine no commit without those before it.
+ * docs/architecture/sharding.md has the argument.
  */
 import { MARK_AS_OWN } from '../../engine/own-transaction.ts';
 import type { Sql } from '../../engine/sql.ts';
 import { allEnded } from '../../system/all-ended.ts';
 import { errnoOf } from '../../system/errors.ts';
 import { areListed, type Connect } from '../catalog/servers.ts';
+import { GATE } from './gate.ts';
 
 export interface MarkedNode {
   name: string;
@@ -31,11 +33,16 @@ const BEGIN = `begin; set local lock_timeout = '40ms'; set local idle_in_transac
 /** A commit may wait for voters. A second one beside it would only take another connection. */
 const COMMIT = { timeoutMs: 3_600_000 };
 
-/** The table whose lock holds the decisions of a database back; null if it can have none. */
-const DECISIONS = {
-  postgres: `select (select case when prosrc ~ 'pgxc_decision_lock' then 'pgxc_decision_lock' else 'pgxc_transaction' end
-    from pg_proc where oid = to_regprocedure('pg_catalog.pgxc_commit(text)')) as name`,
-  citus: `select to_regclass('pg_catalog.pg_dist_transaction')::text as name`,
+type Engine = 'postgres' | 'citus';
+
+const relation = (name: string): string => `to_regclass('pg_catalog.${name}')::text`;
+const DECISIONS = `(select case when prosrc ~ 'pgxc_decision_lock' then 'pgxc_decision_lock' else 'pgxc_transaction' end
+  from pg_proc where oid = to_regprocedure('pg_catalog.pgxc_commit(text)'))`;
+/** The relations whose locks hold the commits of a database back, each null if it is missing. */
+const HOLDING = {
+  gtm: [DECISIONS, relation(GATE)],
+  datanode: [relation(GATE)],
+  citus: [relation('pg_dist_transaction')],
 };
 const LOGINS = `select datname::text as name, pg_stat_get_db_sessions(oid)::text as count from pg_database order by 1`;
 const IN_USE = `select distinct datname::text as name from pg_stat_activity
@@ -51,9 +58,10 @@ with defining as (select from pg_locks where relation = 'pg_catalog.pgxc_datanod
 select exists (table defining) or exists (select from statements where query ~* '\m(create|drop)\s+database\M') as "ofDatabase",
   exists (select from statements
     where query ~* '\m(index|partition)\s.*\mconcurrently\M|\m(create|drop)\s+tablespace\M') as other`;
-const HOLDERS = `select format('process %s of role %s in database %s', pid, usename, datname) as holder
+const HOLDERS = `select format('process %s of role %s in database %s', pid, usename, datname) as holder,
+    relation::regclass::text as name
   from pg_locks join pg_stat_activity using (pid)
-  where relation = $1::regclass and datname = current_database() and granted and mode <> 'AccessShareLock'
+  where relation = any ($1::regclass[]) and datname = current_database() and granted and mode <> 'AccessShareLock'
     and state_change < now() - interval '1 s'`;
 const LOCK_NOT_AVAILABLE = '55P03';
 /** no_active_sql_transaction, idle_in_transaction_session_timeout */
@@ -88,38 +96,45 @@ export async function activityOf(nodes: readonly MarkedNode[]): Promise<string> 
   return rows.map(({ snapshot }) => withoutXmin(snapshot)).join(' ');
 }
 
-/** The locks on the decisions of one server. Only a database with a client can decide anything. */
-class DecisionLocks {
+/** A session in one database, and what it locks there. */
+interface Locked {
+  sql: Sql;
+  tables: string[];
+}
+
+/** The locks on the commits of one server. Only a database with a client can commit anything. */
+class CommitLocks {
   readonly #node: MarkedNode;
   readonly #query: string;
-  readonly #open = new Map<string, { sql: Sql; table: string | null }>();
+  readonly #open = new Map<string, Locked>();
   #logins = '';
 
-  constructor(node: MarkedNode, engine: keyof typeof DECISIONS) {
+  constructor(node: MarkedNode, kind: keyof typeof HOLDING) {
     this.#node = node;
-    this.#query = DECISIONS[engine];
+    this.#query = `select array_remove(array[${HOLDING[kind].join()}], null) as names`;
   }
 
   async connect(): Promise<void> {
     const { sql, connect } = this.#node;
     const logins = await sql.query<{ name: string }>(LOGINS);
     for (const { name } of await sql.query<{ name: string }>(IN_USE))
-      this.#open.set(name, { sql: connect(name), table: null });
+      this.#open.set(name, { sql: connect(name), tables: [] });
     this.#logins = this.#ofOthers(logins);
-    await this.#each(async (one) => (one.table = await this.#tableIn(one.sql)));
+    await this.#each(async (one) => (one.tables = await this.#tablesIn(one.sql)));
   }
 
   take(): Promise<unknown> {
-    return this.#each(async ({ sql, table }) => {
-      if (table === null) return;
+    return this.#each(async ({ sql, tables }) => {
+      if (tables.length === 0) return;
+      const names = tables.map((table) => `pg_catalog.${table}`);
       try {
-        await sql.query(`${BEGIN}; lock pg_catalog.${table} in exclusive mode`);
+        await sql.query(`${BEGIN}; lock ${names.join()} in exclusive mode`);
       } catch (error) {
         if (errnoOf(error) !== LOCK_NOT_AVAILABLE) throw error;
         await sql.query('rollback');
-        const [found] = await sql.query<{ holder: string }>(HOLDERS, [`pg_catalog.${table}`]);
+        const [found] = await sql.query<{ holder: string; name: string }>(HOLDERS, [names]);
         if (found === undefined) throw error;
-        throw new Error(`on ${this.#node.name}, ${found.holder} keeps a lock on ${table}`, {
+        throw new Error(`on ${this.#node.name}, ${found.holder} keeps a lock on ${found.name}`, {
           cause: error,
         });
       }
@@ -128,9 +143,9 @@ class DecisionLocks {
 
   /** A savepoint fails in a session that has been opened again, and so has lost its lock. */
   release(): Promise<unknown> {
-    return this.#each(async ({ sql, table }) => {
+    return this.#each(async ({ sql, tables }) => {
       try {
-        if (table !== null) await sql.query('savepoint held; rollback');
+        if (tables.length > 0) await sql.query('savepoint held; rollback');
       } catch (cause) {
         if (!LOCK_LOST.has(errnoOf(cause) ?? '')) throw cause;
         throw new Error(
@@ -145,7 +160,9 @@ class DecisionLocks {
   async requireComplete(): Promise<void> {
     const { sql, name: node } = this.#node;
     const inUse = await sql.query<{ name: string }>(IN_USE);
-    const tables = await this.#each(async (one) => one.table === (await this.#tableIn(one.sql)));
+    const tables = await this.#each(
+      async (one) => one.tables.join() === (await this.#tablesIn(one.sql)).join(),
+    );
     const isComplete =
       !tables.includes(false) &&
       inUse.every(({ name }) => this.#open.has(name)) &&
@@ -157,15 +174,15 @@ class DecisionLocks {
     return this.#each(({ sql }) => sql.close());
   }
 
-  async #tableIn(sql: Sql): Promise<string | null> {
-    return (await rowOf<{ name: string | null }>(sql, this.#query)).name;
+  async #tablesIn(sql: Sql): Promise<string[]> {
+    return (await rowOf<{ names: string[] }>(sql, this.#query)).names;
   }
 
   #ofOthers(logins: readonly { name: string }[]): string {
     return JSON.stringify(logins.filter(({ name }) => !this.#open.has(name)));
   }
 
-  #each<T>(work: (one: { sql: Sql; table: string | null }) => T): Promise<Awaited<T>[]> {
+  #each<T>(work: (one: Locked) => T): Promise<Awaited<T>[]> {
     return allEnded([...this.#open.values()].map(async (one) => await work(one)));
   }
 }
@@ -174,10 +191,7 @@ class DecisionLocks {
  * @param nodes the gtm, and then all datanodes
  * @throws if the moment is of no use, with the reason
  */
-export async function markMoment(
-  nodes: readonly MarkedNode[],
-  engine: keyof typeof DECISIONS,
-): Promise<Moment> {
+export async function markMoment(nodes: readonly MarkedNode[], engine: Engine): Promise<Moment> {
   const { positions, isUnfinished } = await readPositions(nodes, engine);
   const ends = await allEnded(nodes.map((node, i) => makeDurable(node, positions[i]!)));
   const groups = nodes.map(({ name }, i) => {
@@ -200,10 +214,12 @@ export async function markMoment(
 
 async function readPositions(
   nodes: readonly MarkedNode[],
-  engine: keyof typeof DECISIONS,
+  engine: Engine,
 ): Promise<{ positions: Position[]; isUnfinished: boolean }> {
   const [gtm, ...datanodes] = nodes as [MarkedNode, ...MarkedNode[]];
-  const locks = (engine === 'citus' ? nodes : [gtm]).map((one) => new DecisionLocks(one, engine));
+  const locks = nodes.map(
+    (one) => new CommitLocks(one, engine === 'citus' ? engine : one === gtm ? 'gtm' : 'datanode'),
+  );
   const unfinished = (): Promise<{ ofDatabase: boolean; other: boolean }> =>
     rowOf(gtm.sql, UNFINISHED);
   try {

@@ -17,6 +17,7 @@ import type { Barrier } from './barrier.ts';
 import type { Commits, Progress, Reader } from './commits.ts';
 import { commitDecision, gidOf, type Decisions } from './decisions.ts';
 import { Draws } from './draws.ts';
+import { passingGate } from './gate.ts';
 import { publishMoves, type Move } from './moves.ts';
 import { refuseTablesOnGtm, secondNode } from './serializable.ts';
 import { quoteIdent } from '../../engine/quote.ts';
@@ -32,6 +33,8 @@ export interface Surroundings extends Pick<Reader, 'hasCommitted'> {
   /** Null with Citus, which commits distributed transactions itself. */
   commits: Commits | null;
   decisions: Decisions;
+  /** Whether the agents take marks. */
+  hasMarks: () => boolean;
 }
 
 const ANY_KEYS: Reader['keys'] = () => null;
@@ -97,6 +100,7 @@ export class Transaction {
   readonly #barrier: Barrier;
   readonly #commits: Commits | null;
   readonly #decisions: Decisions;
+  readonly #hasMarks: () => boolean;
   readonly #reader: Reader;
   /** The datanodes that have finished the commits that the current statement has to see. */
   #caughtUp: string[] = [];
@@ -119,7 +123,8 @@ export class Transaction {
   #hasApplied = false;
   #isCommitting = false;
 
-  constructor({ connections, barrier, commits, decisions, hasCommitted }: Surroundings) {
+  constructor({ connections, barrier, commits, decisions, hasCommitted, hasMarks }: Surroundings) {
+    this.#hasMarks = hasMarks;
     this.#decisions = decisions;
     this.#commits = commits;
     this.#reader = { keys: ANY_KEYS, hasCommitted, pause: (ms) => this.pause(ms) };
@@ -141,6 +146,11 @@ export class Transaction {
 
   get isCommitting(): boolean {
     return this.#isCommitting;
+  }
+
+  /** Whether a commit on a single node has to pass the gate of marks (gate.ts). */
+  get isGated(): boolean {
+    return this.#commits !== null && this.#hasMarks();
   }
 
   get isImplicit(): boolean {
@@ -593,8 +603,10 @@ export class Transaction {
       if (writers.length > 1) {
         await this.#commitInTwoPhases(writers);
         this.draws.forget();
-      } else if (only !== undefined)
+      } else if (only !== undefined) {
+        if (this.isGated) this.beforeCommit += await passingGate(only.backend);
         await this.#barrier.run('commit', () => this.#commitOn(only.backend));
+      }
       // The nodes that have only been read keep their locks until the changes are visible.
       const readers = [...this.#joined].filter(({ backend }) => backend.status !== 'I');
       if (readers.length > 0)

@@ -32,6 +32,7 @@ import { readLongInsert } from '../plan/long-insert.ts';
 import { inTurns } from '../plan/turns.ts';
 import { insertInBatches } from './insert.ts';
 import { maintain } from './maintain.ts';
+import { nextValue } from './next-value.ts';
 import { isOldMap } from './old-map.ts';
 import { literal, withValues } from './parameter.ts';
 import { NOTHING, rewritten, type Request } from '../session/request.ts';
@@ -149,8 +150,7 @@ class PostgresExecutor extends Executor {
   #byKind(request: Request, analysis: Exclude<Statement, { kind: 'refused' }>): Promise<Buffer> {
     const { context } = this;
     if (analysis.kind === 'gtm') return this.#local(request, analysis);
-    if (analysis.kind === 'routed' || analysis.kind === 'planned')
-      this.view.checkSettings(request.sample ?? request.text);
+    if (analysis.kind === 'routed' || analysis.kind === 'planned') this.view.checkSettings(request);
     if (analysis.kind === 'execute') return this.#executePrepared(request, analysis.statement);
     if (analysis.kind === 'define') return this.#define(request);
     if (analysis.kind === 'cluster') return runClusterCommand(request, context);
@@ -264,8 +264,13 @@ class PostgresExecutor extends Executor {
         : { ...request, text: withTimesOf(context, request.text), messagesFor: null };
     // The values are safe when the statement ends (draws.ts), so they need no commit in two phases.
     const isReader = analysis.writes && analysis.onlyDraws && transaction.status !== 'I';
-    if (!analysis.runsCode)
-      return this.onGtm(timed, isReader ? { ...analysis, writes: false } : analysis);
+    if (!analysis.runsCode) {
+      const run = (): Promise<Buffer> =>
+        this.onGtm(timed, isReader ? { ...analysis, writes: false } : analysis);
+      if (!analysis.writes) return run();
+      if (analysis.onlyDraws) return nextValue(request, transaction) ?? run();
+      return transaction.isGated ? transaction.within(run) : run();
+    }
     if (transaction.status === 'I' && commitsItself(request.text, this.view.analyst)) {
       if (analysis.takesAdvisoryLocks) transaction.mayHoldAdvisoryLocks = true;
       // What has committed can't begin again.

@@ -1,14 +1,16 @@
 /** A statement that waits while DDL gives its names another meaning runs with the new one. */
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { buildRelease, missingRelease } from '../../../test/support/releases.ts';
 import { loadParser } from '../../router/sql/statement.ts';
 import { RawSession } from '../../router/testing/raw-session.ts';
 import { failure } from '../../router/testing/test-router.ts';
 import { suiteVersions } from '../../wal/testing/postgres.ts';
+import { Backend } from '../../router/servers/backend.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { message } from '../../wire/buffer.ts';
 import { copyDone, query } from '../../wire/frontend.ts';
 import { PATIENCE_MS } from '../catalog/contact.ts';
+import { CHANNEL } from '../catalog/definitions.sql.ts';
 import { GTM } from '../nodes.ts';
 import { startRelease } from '../testing/releases.ts';
 import { RulesCluster } from '../testing/rules-cluster.ts';
@@ -343,6 +345,52 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
       process.kill(pid, 'SIGCONT');
     }
     expect(await answers).toEqual([['9'], ['101']]);
+    expect(await cluster.onDatanodes('select count(*) from pgxc_defined')).toEqual(['1', '1', '1']);
+  });
+
+  it('a coordinator whose connection has ended unnoticed uses no former definitions', async () => {
+    await run(`${TABLE}; ${copied('replication')}; create view v as select id from n`);
+    const gtm = cluster.shards.servers.get(GTM)!;
+    const connecting = vi.spyOn(Backend.prototype, 'run');
+    onTestFinished(() => connecting.mockRestore());
+    const reader = await cluster.session({ port: await cluster.shards.addCoordinator({}) });
+    await run('table v', reader);
+    const at = connecting.mock.calls.findIndex(([sql]) => sql.startsWith(`listen ${CHANNEL}`));
+    const control = connecting.mock.contexts[at] as Backend;
+    await run('begin; create or replace view v as select id from t where id < 3');
+    // It has just had an answer, and hears nothing more, as in a partition.
+    await sleep(PATIENCE_MS / 4);
+    await run('select id from t where id = 1', reader);
+    control.pause();
+    let answer: Promise<string[]>;
+    try {
+      await gtm.value(`select pg_terminate_backend(${control.connection.pid})`);
+      await gtm.until(
+        `select count(*) from pg_stat_activity where pid = ${control.connection.pid}`,
+        '0',
+      );
+      await run('commit');
+      answer = run('select count(*) from v', reader);
+      await Promise.race([answer, sleep(300)]);
+    } finally {
+      control.resume();
+    }
+    expect(await answer).toEqual(await run('select count(*) from t where id < 3'));
+  });
+
+  it('only coordinators note DDL on a datanode, also on one that publishes all tables', async () => {
+    const dn1 = await cluster.shards.servers.get('dn1')!.connect();
+    onTestFinished(async () => {
+      await dn1.query('drop publication everything');
+      await dn1.end();
+    });
+    await dn1.query('create publication everything for all tables');
+    await run('create table a (id int)');
+    await run('create table b (id int)');
+    for (const start of ['', '/* pgorbit defined */'])
+      await expect(dn1.query(`${start} select pgxc_note_definitions('NaN')`)).rejects.toMatchObject(
+        { code: '42501' },
+      );
     expect(await cluster.onDatanodes('select count(*) from pgxc_defined')).toEqual(['1', '1', '1']);
   });
 

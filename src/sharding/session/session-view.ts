@@ -151,7 +151,7 @@ export class SessionView {
       return undefined;
     return this.#transaction.reach(GTM).then(async ({ backend }) => {
       await this.#database.announce(defined, backend);
-      await this.#database.announceTo(this.#transaction.writtenDatanodes.map((one) => one.backend));
+      await this.#database.announceTo(this.#transaction.writtenDatanodes);
     });
   }
 
@@ -245,6 +245,7 @@ export class SessionView {
       datanodeSettings.watch(names.names, (name) => isRead(name, this.analyst.tables));
     }
     if (traits.relations.length > 0) names.mayComeFromRows(found);
+    else names.mayBeUnknown(request.text, values, found, traits);
     if (transaction.status !== 'I' && analysis.kind !== 'define')
       transaction.beforeTriggers = () => this.#prepareTriggers();
     const end = await run(
@@ -270,8 +271,8 @@ export class SessionView {
   }
 
   /** @throws ClientError if a statement for datanodes may read a setting that they lack */
-  checkSettings(text: string): void {
-    this.#customSettings.checkReads(text, this.analyst);
+  checkSettings({ text, sample, parameters }: Request): void {
+    this.#customSettings.checkReads(sample ?? text, () => valuesOf(parameters), this.analyst);
   }
 
   /** Empty if the statement cannot change a setting. */

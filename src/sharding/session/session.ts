@@ -58,6 +58,7 @@ export interface SessionOptions extends Pick<Context, 'signal' | 'markBarrier'> 
   barrier: Barrier;
   commits: Commits | null;
   decisions: Decisions;
+  hasMarks: () => boolean;
   /** Whether the session with this ID waits for a lock on any node. */
   waitsForLock(id: string): Promise<boolean>;
   database: Database;
@@ -132,6 +133,7 @@ export class Session implements ClientSession, Waiting {
       commits,
       decisions: options.decisions,
       hasCommitted,
+      hasMarks: options.hasMarks,
     });
     this.#connections = connections;
     this.#interrupts = connections.interrupts;

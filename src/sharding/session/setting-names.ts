@@ -3,16 +3,19 @@
  * them, so they have to be read by name. Usually the name is in the code that sets them. If that code
  * computes it, the names are taken from the code that may read them. Pure.
  */
+import type { FuncCall, Node } from 'libpg-query';
 import { DYNAMIC, type Findings } from '../../router/sql/code-words.ts';
 import type { Tables } from '../catalog/tables.ts';
 import { notSupported } from '../nodes.ts';
 import { namesBehind } from '../plan/hidden-calls.ts';
 import { inspect, type Scope } from '../plan/inspect.ts';
-import { parseStatement, tryParse } from '../plan/tree.ts';
+import { lastName, parseStatement, tryParse, walk } from '../plan/tree.ts';
 
 const NAME = /[a-z_\u0080-\uffff][\w\u0080-\uffff]*(?:\.[a-z_\u0080-\uffff][\w$\u0080-\uffff]*)+/gi;
 const LITERAL = String.raw`\s*'+[^'\\]+'+\s*(?:::\s*\w+\s*)?[,)]`;
 const READS_COMPUTED = new RegExp(String.raw`current_setting"?\s*\((?!${LITERAL})`, 'i');
+/** A trigger that takes a name from its row. */
+const READS_BY_ROW = /current_setting"?\s*\([^;)]{0,200}\b(?:new|old)\./i;
 /** A string that a name may consist of, up to a placeholder of format(). */
 const PART = /'(?:set\s+(?:local\s+|session\s+)?)?([\w.$\u0080-\uffff]{1,100})(?=['%])/gi;
 const MOST_NAMES = 20_000;
@@ -22,6 +25,10 @@ const unknownNames = (): Error =>
     'cannot find out which custom settings the statement reads',
     'Write the name of the setting as a constant in set_config() or in current_setting().',
   );
+
+/** The functions of Citus name its hidden settings, which are no custom ones. */
+const isCustom = (name: string): boolean =>
+  !name.startsWith('citus.') && name.match(NAME)?.[0] === name;
 
 const partsIn = (code: string): string[] =>
   [...code.matchAll(PART)].map(([, part]) => part!.toLowerCase());
@@ -50,22 +57,64 @@ export function isRead(name: string, tables: Tables): boolean {
   return storedIn(tables).readsComputed || new RegExp(read, 'i').test(tables.code);
 }
 
-/** Returns the stored code that a statement may run. */
-function codeBehind(tree: unknown, scope: Scope): string[] {
+/** The stored code that a statement may run. */
+interface Behind {
+  functions: string[];
+  /** Those of constraints, policies, defaults and views. */
+  expressions: string[];
+}
+
+function codeBehind(
+  tree: unknown,
+  scope: Scope,
+  found: Behind = { functions: [], expressions: [] },
+): Behind {
   const { tables } = scope;
   const { relations, targets } = inspect(tree, scope);
   const used = [...relations.values(), ...targets.flatMap((one) => tables.changedWith(one))];
-  return [
-    tables.routines.codeOf(namesBehind(tree, used, tables)),
-    ...used.flatMap(({ checks, policies, columns, definition }) => [
-      ...checks,
-      ...policies,
-      ...columns.flatMap((one) => one.default ?? []),
-      ...(definition === null
-        ? []
-        : [definition, ...codeBehind(parseStatement(definition), scope)]),
-    ]),
-  ];
+  found.functions.push(tables.routines.codeOf(namesBehind(tree, used, tables)));
+  for (const { checks, policies, columns, definition } of used) {
+    found.expressions.push(...checks, ...policies, ...columns.flatMap((one) => one.default ?? []));
+    if (definition === null) continue;
+    found.expressions.push(definition);
+    codeBehind(parseStatement(definition), scope, found);
+  }
+  return found;
+}
+
+/** Computes a string that is put together from constants and parameters. Null for any other expression. */
+function spelled(node: Node | undefined, values: readonly string[]): string | null {
+  const all = (nodes: readonly (Node | undefined)[] = []): string[] | null => {
+    const parts = nodes.map((one) => spelled(one, values));
+    return parts.includes(null) ? null : (parts as string[]);
+  };
+  if (node === undefined) return null;
+  if ('A_Const' in node)
+    return node.A_Const.sval?.sval ?? node.A_Const.ival?.ival?.toString() ?? null;
+  if ('ParamRef' in node) return values[node.ParamRef.number! - 1] ?? null;
+  if ('TypeCast' in node) return spelled(node.TypeCast.arg, values);
+  if ('A_Expr' in node && lastName(node.A_Expr.name) === '||')
+    return all([node.A_Expr.lexpr, node.A_Expr.rexpr])?.join('') ?? null;
+  if (!('FuncCall' in node)) return null;
+  const [name, parts] = [lastName(node.FuncCall.funcname), all(node.FuncCall.args)];
+  if (parts === null || (name !== 'concat' && name !== 'format')) return null;
+  if (name === 'concat') return parts.join('');
+  return parts.shift()?.replaceAll(/%[sI]/g, () => parts.shift() ?? '') ?? null;
+}
+
+function callsOf(tree: unknown): { name: string; args: Node[] }[] {
+  const calls: FuncCall[] = [];
+  walk([tree], (kind, fields) => void (kind === 'FuncCall' && calls.push(fields)));
+  return calls.map(({ funcname, args = [] }) => ({ name: lastName(funcname), args }));
+}
+
+/** How long settings last; null if there are none. */
+type Lasting = 'transaction' | 'session' | null;
+
+function longest(before: Lasting, found: readonly Findings[]): Lasting {
+  const hiding = found.filter(({ hidesSettings, tie }) => hidesSettings && tie !== DYNAMIC);
+  if (hiding.some(({ tie }) => tie !== null)) return 'session';
+  return before ?? (hiding.length > 0 ? 'transaction' : null);
 }
 
 export class SettingNames {
@@ -76,8 +125,10 @@ export class SettingNames {
   /** What has been tried since the settings last changed. */
   readonly #tried = new Set<string>();
   #triedIn: Tables | null = null;
-  /** How long the settings last whose names may be only in the rows of tables; null if there are none. */
-  #fromRows: 'transaction' | 'session' | null = null;
+  /** The settings whose names may be only in the rows of tables. */
+  #fromRows: Lasting = null;
+  /** Those whose names a server has computed otherwise. They are found if their reader spells them. */
+  #unknown: Lasting = null;
 
   /**
    * @param text a statement that may have changed settings
@@ -102,24 +153,69 @@ export class SettingNames {
 
   /** To be called for a statement that uses tables. */
   mayComeFromRows(found: readonly Findings[]): void {
-    for (const { hidesSettings, tie } of found)
-      if (hidesSettings && tie !== DYNAMIC && this.#fromRows !== 'session')
-        this.#fromRows = tie === null ? 'transaction' : 'session';
+    this.#fromRows = longest(this.#fromRows, found);
+  }
+
+  /** To be called for any other statement. `own` is the part of `found` that is about its text. */
+  mayBeUnknown(
+    text: string,
+    values: readonly string[],
+    found: readonly Findings[],
+    own: Findings,
+  ): void {
+    const set = (own.hidesSettings ? callsOf(tryParse(text)) : [])
+      .filter(({ name }) => name === 'set_config')
+      .map(({ args }) => spelled(args[0], values)?.toLowerCase());
+    for (const name of set) if (name !== undefined && isCustom(name)) this.names.add(name);
+    const isKnown = set.length > 0 && !set.includes(undefined);
+    this.#unknown = longest(this.#unknown, isKnown ? found.filter((one) => one !== own) : found);
   }
 
   transactionEnded(): void {
     if (this.#fromRows === 'transaction') this.#fromRows = null;
+    if (this.#unknown === 'transaction') this.#unknown = null;
   }
 
   discarded(): void {
-    this.#fromRows = null;
+    this.#fromRows = this.#unknown = null;
   }
 
   /** @throws ClientError if a name may be written out neither where it was set, nor where the statement reads it */
-  checkReads(text: string, scope: Scope): void {
-    if (this.#fromRows === null) return;
-    const behind = storedIn(scope.tables).readsComputed ? codeBehind(tryParse(text), scope) : [];
-    if ([text, ...behind].some((code) => READS_COMPUTED.test(code))) throw unknownNames();
+  checkReads(text: string, values: () => readonly string[], scope: Scope): void {
+    if ((this.#fromRows ?? this.#unknown) === null) return;
+    const { readsComputed } = storedIn(scope.tables);
+    if (!readsComputed && !READS_COMPUTED.test(text)) return;
+    const tree = tryParse(text);
+    const { functions = [], expressions = [] } = readsComputed ? codeBehind(tree, scope) : {};
+    if (![text, ...functions, ...expressions].some((code) => READS_COMPUTED.test(code))) return;
+    const hidesName = (code: string): boolean => {
+      const parsed = tryParse(code) ?? tryParse(`select ${code}`);
+      return parsed == null ? READS_COMPUTED.test(code) : this.#readsUnknown(parsed, [], scope);
+    };
+    if (
+      this.#fromRows !== null ||
+      this.#readsUnknown(tree, values(), scope) ||
+      expressions.some(hidesName) ||
+      functions.some((code) => READS_BY_ROW.test(code))
+    )
+      throw unknownNames();
+  }
+
+  /** Whether it reads a name that guess() has not tried, or gives a function that computes one no word for it. */
+  #readsUnknown(tree: unknown, values: readonly string[], { tables }: Scope): boolean {
+    return callsOf(tree).some(({ name, args }) => {
+      const words = args.map((one) => spelled(one, values));
+      if (name !== 'current_setting')
+        return (
+          words.length > 0 &&
+          words.every((word) => word === null) &&
+          READS_COMPUTED.test(tables.routines.codeOf([name]))
+        );
+      const read = words[0]?.toLowerCase();
+      return (
+        read === undefined || (isCustom(read) && !this.#tried.has(read) && !this.names.has(read))
+      );
+    });
   }
 
   get areComputed(): boolean {
@@ -144,10 +240,7 @@ export class SettingNames {
       : names.filter((part) => /[._]$/.test(part));
     if (isComputed && prefixes.length * all.length > MOST_NAMES) throw unknownNames();
     if (isComputed) names.push(...prefixes.flatMap((prefix) => all.map((word) => prefix + word)));
-    // The functions of Citus name its hidden settings, which are no custom ones.
-    const fresh = names
-      .filter((name) => !name.startsWith('citus.'))
-      .filter((name) => !this.#tried.has(name) && name.match(NAME)?.[0] === name);
+    const fresh = names.filter((name) => !this.#tried.has(name) && isCustom(name));
     if (this.#tried.size > MOST_NAMES) this.#tried.clear();
     const { size } = this.names;
     for (const name of fresh) {

@@ -205,6 +205,44 @@ describeEngines(suiteVersions(18), (engine, version) => {
     await run(['discard all', read]);
   });
 
+  it.each([
+    [`select set_config('app.' || key, value, false) from json_each_text('{"hello": "x"}')`],
+    ["select set_config('app.' || reverse('olleh'), 'x', false)"],
+    ["do $$ begin perform set_config('app.' || reverse('olleh'), 'x', false); end $$"],
+    ["select store(reverse('olleh'))"],
+  ])('reads a setting after %s only by a name that is spelled out', async (set) => {
+    await run([
+      `create or replace function store(k text) returns text language sql
+        as $$ select set_config('app.' || k, 'x', false) $$`,
+      `create or replace function look(k text) returns text language sql
+        as $$ select current_setting('app.' || k, true) $$`,
+      'create or replace view looks as select id, look(name) from t',
+      set,
+    ]);
+    onTestFinished(() => shareConnection('drop function store, look cascade'));
+    const read = (what: string): string => `select ${what} from t where id = 1`;
+    for (const sql of [
+      read("current_setting('app.' || name, true)"),
+      read('look(name)'),
+      'table looks',
+    ])
+      expect(await failure(client.query(sql))).toBe('0A000');
+    for (const what of ["current_setting('app.' || 'hello')", "look('hello')"])
+      expect(await value(client, read(what))).toBe('x');
+  });
+
+  it('reads a setting by any name if constants and parameters have spelled it', async () => {
+    await client.query("select set_config('ap' || $1 || 'llo', 'x', false)", ['p.he']);
+    const read = "select current_setting('app.' || name, true) from t where id = 1";
+    expect(await value(client, read)).toBe('x');
+  });
+
+  it.each(['', 'local '])('refuses SET %stransaction_isolation', async (scope) => {
+    await client.query('begin');
+    const set = client.query(`set ${scope}transaction_isolation = 'serializable'`);
+    expect(await failure(set)).toBe('0A000');
+  });
+
   it('refuses a trigger that computes the name of a setting', async () => {
     await run([
       'begin',

@@ -34,6 +34,7 @@ export const OWN_STATEMENTS: readonly string[] = [
   'select pg_catalog.pgxc_commit(%',
   'select * from pg_catalog.pgxc_commit_all(%',
   'select pg_catalog.pgxc_settle(%',
+  'lock pg_catalog.pgxc_commit_gate %',
   'select gid from pg_catalog.pg_prepared_xact()',
   'select from pg_catalog.pg_lock_status() where locktype operator(%',
   ...['prepare transaction', 'commit prepared', 'rollback prepared'].map(
