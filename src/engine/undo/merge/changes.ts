@@ -126,13 +126,13 @@ export const failIf = (condition: string, message: string): string =>
 
 /** Statements of PL/pgSQL that fail unless a cast keeps the meaning of what others have written. */
 export function refuseRecast(recast: NonNullable<Definition['recast']>): string {
-  const { column, rows, isLossy, wasConverted } = recast;
+  const { column, rows, isLossy, mayBeConverted } = recast;
   const lossy = `others have written values into ${column} that its former type would change`;
-  const converted = `the mistake has done more than cast ${column}, and others have written values since; correct those, cast the column to its former type yourself, and merge again`;
+  const converted = `the mistake may have done more than cast ${column}, and others have written values since; correct those, cast the column to its former type yourself, and merge again`;
   // A former value that has no cast was converted, too.
   return `${failIf(`EXISTS (SELECT FROM ${rows} AND ${isLossy})`, lossy)};
 IF EXISTS (SELECT FROM ${rows}) THEN BEGIN
-${failIf(wasConverted, converted)};
+${failIf(mayBeConverted, converted)};
 EXCEPTION WHEN data_exception THEN ${failIf('true', converted)};
 END; END IF;`;
 }

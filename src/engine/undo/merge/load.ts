@@ -84,25 +84,43 @@ function writtenSince(
 }
 
 /**
- * Whether the mistake has left values that are no casts of the former ones, as after USING price * 100.
+ * Whether the mistake has left values that are no casts of the former ones, as after USING price * 100,
+ * or none that would tell. The rows are paired by the key, or else by their other columns.
  * @param sides the column's label and type before the mistake, and after it
  */
-function wasConverted(
-  { recorded: { record }, tables }: Resolved,
+function mayBeConverted(
+  target: Target,
+  one: Resolved,
   convert: Convert,
   ...sides: [label: string, type: Type][]
 ): string {
+  const { before, after, lost, written } = one.recorded.record;
+  const tables = [lost, written].map((label) => one.tables.get(label ?? ''));
+  const storedType = (at: number, label: string | undefined): Type | undefined =>
+    tables[at]?.columns.find((column) => column.label === label)?.type;
+  if (sides.some(([label], at) => storedType(at, label) === undefined)) return 'true';
+  const today = labelsIn(one, after!);
+  const others = after!.columns.flatMap(({ number, label }, at) => {
+    const former = before.columns.find((column) => column.number === number)?.label;
+    const [from, to] = [storedType(0, former), storedType(1, label)];
+    if (!from || !to || label === sides[1]![0]) return [];
+    const cast = `${convert(`b.${quoteIdent(former!)}`, from, to)}::${to.base}`;
+    return { label: today[at], values: [cast, `b.${quoteIdent(label)}`] };
+  });
+  const key = target.indexes.find(({ isKey }) => isKey)?.columns ?? [];
+  const ofKey = others.filter(({ label }) =>
+    key.some((name) => columnOf(target, name).label === label),
+  );
+  const pairing = ofKey.length > 0 && ofKey.length === key.length ? ofKey : others;
   const changed = sides[1]![1];
   const [former, later] = sides.map(([label, type], at) => {
-    const table = tables.get([record.lost, record.written][at] ?? '');
-    const stored = table?.columns.find((column) => column.label === label);
-    if (table === undefined || stored === undefined) return null;
     const name = `b.${quoteIdent(label)}`;
-    const own = `${convert(name, stored.type, type)}::${type.base}`;
+    const own = `${convert(name, storedType(at, label)!, type)}::${type.base}`;
     const value = at === 0 ? `${convert(own, type, changed)}::${changed.base}` : own;
-    return `SELECT ${keyText([value])} COLLATE "C" FROM ${table.name} b WHERE num_nulls(${name}) = 0`;
+    const row = keyText([value, ...pairing.map(({ values }) => values[at]!)]);
+    return `SELECT ${row} COLLATE "C" FROM ${tables[at]!.name} b WHERE num_nulls(${name}) = 0`;
   });
-  return former && later ? `EXISTS (${later} EXCEPT ALL ${former})` : 'false';
+  return `NOT EXISTS (${later}) OR EXISTS (${later} EXCEPT ALL ${former})`;
 }
 
 /** Gives `target` the columns that a mistake has dropped, and the types that it has changed. Pure. */
@@ -153,7 +171,8 @@ function redefine(target: Target, one: Resolved, convert: Convert): void {
         column: `${target.name}.${column.name}`,
         rows: writtenSince(target, one, after, column),
         isLossy: `ROW(${forth})::text <> ROW(${column.name})::text`,
-        wasConverted: wasConverted(
+        mayBeConverted: mayBeConverted(
+          target,
           one,
           convert,
           [label, former],

@@ -36,9 +36,9 @@ export interface Definition {
   type: number;
   /**
    * For a type: FROM and WHERE for the values that others have written, whether it changes one, and
-   * whether the mistake has done more than cast the former values.
+   * whether the mistake may have done more than cast the former values.
    */
-  recast?: { column: string; rows: string; isLossy: string; wasConverted: string };
+  recast?: { column: string; rows: string; isLossy: string; mayBeConverted: string };
 }
 
 export interface Target extends Table {

@@ -670,28 +670,34 @@ function surroundings(scenes: Scenes): void {
   });
 
   test.each([
-    ['cents', 'int', '125', 'numeric(9, 2) using v / 100.0', '3', '300'],
-    ['words', 'text', 'one', 'int using length(v)', '2', 'xx'],
+    ['cents', 'int', ['125'], 'numeric(9, 2) using v / 100.0', '3', '300'],
+    ['words', 'text', ['one'], 'int using length(v)', '2', 'xx'],
+    ['ratings', 'int', ['1', '5'], 'int8 using 6 - v', '2', '4'],
+    ['nulls', 'int', [''], 'int8 using v * 100', '300', '3'],
   ])(
     'a newer value is not cast back if USING has done more than cast: %s',
-    async (name, type, value, change, newer, meant) => {
+    async (name, type, values, change, newer, meant) => {
+      const rows = values.map((value, at) => `(${at + 1}, ${value ? `'${value}'` : 'null'})`);
       const scene = await asApp(
         name,
-        `create table t (id int primary key, v ${type}); insert into t values (1, '${value}')`,
+        `create table t (id int primary key, v ${type}); insert into t values ${rows.join(', ')}`,
       );
       const mistake = await scene.err(`alter table t alter v type ${change}`, [
         'alter-type',
         't',
         'v',
       ]);
-      await scene.run(`insert into t values (2, ${newer})`);
+      await scene.run(`insert into t values (9, ${newer})`);
       await scene.undo(mistake);
-      await expect(scene.merge(mistake)).rejects.toThrow('has done more than cast public.t.v');
+      await expect(scene.merge(mistake)).rejects.toThrow('have done more than cast public.t.v');
       await scene.run(
-        `alter table t alter v type ${type}; update t set v = '${meant}' where id = 2`,
+        `alter table t alter v type ${type}; update t set v = '${meant}' where id = 9`,
       );
       expect(await scene.merge(mistake)).toMatchObject({ merged: true });
-      expect(await scene.rows('t')).toEqual([`(1,${value})`, `(2,${meant})`]);
+      expect(await scene.rows('t')).toEqual([
+        ...values.map((value, at) => `(${at + 1},${value})`),
+        `(9,${meant})`,
+      ]);
     },
   );
 
