@@ -394,6 +394,8 @@ export const operationResult = object({
   upgrade: optional(upgradedData),
   /** The subscriptions that a delta restore has disabled. */
   subscriptions: optional(texts),
+  /** The databases in which it could not look for those of pglogical. */
+  unopened: optional(texts),
 });
 export type OperationResult = TypeOf<typeof operationResult>;
 

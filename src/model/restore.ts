@@ -74,6 +74,8 @@ const preparedData = object({
   repository: optional(text),
   /** The subscriptions that were disabled in them. */
   subscriptions: texts,
+  /** The databases that could not be opened, and may have enabled subscriptions of pglogical. */
+  unopened: optional(texts),
   /** The verified target of a delta restore, in a form that needs no search, and the slots to make. */
   target: optional(object({ text, timeline: optional(number), archiveSlots: texts })),
   upgrade: optional(upgradedData),

@@ -30,7 +30,7 @@ describe.each(installedVersions())('PostgreSQL %i', (version) => {
       "select rolpassword from pg_authid where rolname = 'pgorbit_agent'",
     );
 
-    expect(await settleCopy(connect, SECRETS)).toEqual(['other db.s"1']);
+    expect(await settleCopy(connect, SECRETS)).toEqual({ subscriptions: ['other db.s"1'] });
     expect(await server.value('select bool_or(subenabled) from pg_subscription')).toBe('false');
     expect(
       await server.value("select rolpassword from pg_authid where rolname = 'pgorbit_agent'"),
@@ -40,7 +40,7 @@ describe.each(installedVersions())('PostgreSQL %i', (version) => {
         "select count(*) from pg_authid where rolname in ('postgres', 'pgorbit_replication', 'pgorbit_monitor') and rolpassword is not null",
       ),
     ).toBe('3');
-    expect(await settleCopy(connect, SECRETS)).toEqual([]);
+    expect(await settleCopy(connect, SECRETS)).toEqual({ subscriptions: [] });
   });
 });
 
@@ -58,11 +58,15 @@ describe.skipIf(!hasPglogical)(
       await server.value("select pglogical.create_node('own', 'port=1')");
       await server.value(`insert into pglogical.subscription (sub_id, sub_name, sub_origin, sub_target, sub_origin_if, sub_target_if, sub_slot_name)
       select 1, 'feed', if_nodeid, if_nodeid, if_id, if_id, 'pgl_postgres_own_feed' from pglogical.node_interface`);
-      await server.value("select pg_replication_origin_create('pgl_postgres_own_feed')");
-      expect(await settleCopy((database) => server.session(database), SECRETS)).toEqual([
-        'postgres.feed (pglogical)',
-      ]);
+      await server.value('create database closed template template0');
+      const settle = () => settleCopy((database) => server.session(database), SECRETS);
+      await server.value('alter database closed allow_connections false');
+      // Before its first synchronization, a subscription has no origin.
+      expect(await settle()).toEqual({ subscriptions: ['postgres.feed (pglogical)'] });
       expect(await server.value('select sub_enabled from pglogical.subscription')).toBe('false');
+      await server.value("select pg_replication_origin_create('pgl_closed_own_feed')");
+      await server.value("update pg_database set datcollate = 'absent' where datname = 'closed'");
+      expect(await settle()).toEqual({ subscriptions: [], unopened: ['closed'] });
     });
   },
 );

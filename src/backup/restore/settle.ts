@@ -2,21 +2,23 @@
 import { ARCHIVE_SLOT } from '../../model/backups.ts';
 import { inSession, type Sql, type SqlSession } from '../../engine/sql.ts';
 import { setUpAccounts } from '../../engine/accounts.ts';
-import { inEachDatabase } from '../../engine/each-database.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import { dropUndoRoles } from '../../engine/undo/rights/clean-up.ts';
+import type { PreparedData } from '../../model/restore.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
-import { andEndRetention } from '../copy/cut-off.ts';
+import { andEndRetention, inEachDatabase } from '../copy/cut-off.ts';
+
+export type Settled = Pick<PreparedData, 'subscriptions' | 'unopened'>;
 
 /**
  * Sets the passwords of pgorbit's accounts to those of the new cluster, and drops the roles of an undo
  * that was running. Disables subscriptions, because the publisher would mistake the copy for the
- * original subscriber. Returns the names of the disabled subscriptions.
+ * original subscriber.
  */
 export async function settleCopy(
   connect: (database: string) => SqlSession,
   secrets: SecretsDocument,
-): Promise<string[]> {
+): Promise<Settled> {
   return inSession(connect('postgres'), async (sql) => {
     await setUpAccounts(sql, secrets);
     await sql.query(`alter role ${quoteIdent(secrets.agent.user)} with superuser login`);
@@ -29,7 +31,8 @@ export async function settleCopy(
        select datname as database, subname as name from disabled join pg_database on oid = subdbid order by 1, 2`,
     );
     const own = rows.map(({ database, name }) => `${database}.${name}`);
-    return [...own, ...(await disablePglogical(sql, connect))];
+    const others = await disablePglogical(sql, connect);
+    return { ...others, subscriptions: [...own, ...others.subscriptions] };
   });
 }
 
@@ -37,22 +40,26 @@ export async function settleCopy(
 const HAS_PGLOGICAL = `select from pg_depend join pg_extension e on (refclassid, refobjid) = (e.tableoid, e.oid)
   where extname = 'pglogical' and deptype = 'e' and classid = 'pg_class'::regclass and objid = to_regclass('pglogical.subscription')`;
 
-/**
- * A provider sends nothing from before its slot's position, so the subscription would skip changes.
- * Each has a replication origin, which spares all other clusters a login to each database.
- */
-async function disablePglogical(sql: Sql, connect: (database: string) => Sql): Promise<string[]> {
-  const origins = await sql.query("select from pg_replication_origin where roname ^@ 'pgl_'");
-  if (origins.length === 0) return [];
-  return inEachDatabase(connect, async (session, database) => {
+/** A provider sends nothing from before its slot's position, so the subscription would skip changes. */
+async function disablePglogical(sql: Sql, connect: (database: string) => Sql): Promise<Settled> {
+  const subscriptions: string[] = [];
+  const unopened: string[] = [];
+  await inEachDatabase({ connect }, async (session, database) => {
     // A database that can't be opened must not end the restore.
-    if ((await session.query(HAS_PGLOGICAL).catch(() => [])).length === 0) return [];
+    const found = await session.query(HAS_PGLOGICAL).catch(() => void unopened.push(database));
+    if (!found?.length) return;
     const rows = await session.query<{ name: string }>(
       'update pglogical.subscription set sub_enabled = false where sub_enabled returning sub_name as name',
     );
-    return rows.map(({ name }) => `${database}.${name} (pglogical)`);
+    subscriptions.push(...rows.map(({ name }) => `${database}.${name} (pglogical)`));
   });
+  // A subscription that has received anything has a replication origin.
+  const origins = await sql.query("select from pg_replication_origin where roname ^@ 'pgl_'");
+  return { subscriptions, ...(origins.length > 0 && unopened.length > 0 && { unopened }) };
 }
+
+export const describeUnopened = (unopened: readonly string[]): string =>
+  `these databases can't be opened, so their subscriptions of pglogical stay enabled, and would skip changes: ${unopened.join(', ')}; run \`pgorbit set workers=held\` before you mend them`;
 
 /**
  * An address of the source may now be that of another node, on which Citus would drop a shard or roll

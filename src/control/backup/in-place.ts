@@ -2,6 +2,7 @@
 import { PgorbitError } from '../../system/errors.ts';
 import { resolve } from 'node:path';
 import { describeTarget, type Target, textOf } from '../../backup/restore/target.ts';
+import { describeUnopened } from '../../backup/restore/settle.ts';
 import { isS3 } from '../../backup/s3/settings.ts';
 import { groupAmong } from '../../decide/cluster/names.ts';
 import { whyNoDelta, whyNotInPlace } from '../../decide/cluster/restore.ts';
@@ -159,11 +160,13 @@ async function carryOut(
   const groupIn = (status: StatusDocument): GroupStatus => groupAmong(status.groups, group);
   const { id } = await cluster.call('POST /v1/restore', { group, action }, { signal });
   const followed = await followSwitch(control, cluster, { group, id, deadline });
-  const { subscriptions } = followed.result;
+  const { subscriptions, unopened } = followed.result;
   const prepared = followed.prepared && {
     ...followed.prepared,
     ...(subscriptions && { subscriptions }),
+    ...(unopened && { unopened }),
   };
+  if (prepared?.unopened) progress.warn(describeUnopened(prepared.unopened));
   progress.step('start the primary, and copy the other members');
   progress.background = `The data are restored. The members of group ${group} are copied without this command: \`pgorbit status\` shows them.`;
   await waitFor(control, cluster, deadline, `for group ${group}`, (now) =>

@@ -8,7 +8,7 @@ import { ifDamaged } from '../../backup/info.ts';
 import { checkRestorable, type RestoreOptions } from '../../backup/restore/restore.ts';
 import { copyNote, onlyAPart, partialNote, partialNoteIn } from '../../backup/restore/copy-note.ts';
 import { disconnect } from '../../backup/copy/reconnect.ts';
-import { resetSlots, settleCopy } from '../../backup/restore/settle.ts';
+import { describeUnopened, resetSlots, settleCopy } from '../../backup/restore/settle.ts';
 import { type Target, describeTarget } from '../../backup/restore/target.ts';
 import { awaitSourceGone, takePlaceOfSource, type Waiting } from '../../backup/take-over.ts';
 import type { Verdict } from '../../backup/verify.ts';
@@ -348,7 +348,8 @@ async function makeData(
       const slots = repositoriesOf(group).map((_, index) => archiveSlot(index));
       if (slots.length > 0) await resetSlots(connect('postgres'), slots);
       if (databases !== undefined) await dropOtherDatabases(connect, databases, info.cluster);
-      const disabled = await settleCopy(connect, secrets);
+      const { subscriptions: disabled, unopened } = await settleCopy(connect, secrets);
+      if (unopened) progress.warn(describeUnopened(unopened));
       if (!replacesSource) warnOfCutOff(control, spec.cluster, await disconnect(connect));
       else if (disabled.length > 0)
         progress.warn(

@@ -69,7 +69,7 @@ export function endRestore(
   const kind = purposeIn(context);
   const { restore, ...record } = context.record;
   const { id = '', begun } = restore ?? {};
-  const { upgrade, subscriptions = [] } = restore?.prepared ?? {};
+  const { upgrade, subscriptions = [], unopened } = restore?.prepared ?? {};
   const results = [
     {
       id,
@@ -80,6 +80,7 @@ export function endRestore(
       ...(error && { error }),
       ...(ok && upgrade && { upgrade }),
       ...(ok && restore && isDelta(restore.source) && { subscriptions }),
+      ...(ok && unopened && { unopened }),
     },
     ...record.results,
   ];

@@ -9,7 +9,7 @@ import {
   type RestoreOptions,
   type RestoreProgress,
 } from '../../backup/restore/restore.ts';
-import { resetSlots, settleCopy } from '../../backup/restore/settle.ts';
+import { resetSlots, settleCopy, type Settled } from '../../backup/restore/settle.ts';
 import { understand } from '../../backup/restore/locate.ts';
 import { refuseBeforeFirstBackup, refuseOtherSystem } from '../../backup/succession.ts';
 import { watchingRoom } from '../../backup/copy/room.ts';
@@ -57,7 +57,7 @@ export async function makeDataBy(
 ): Promise<Made> {
   const { dir, secrets } = job;
   const account = await postgresAccount();
-  let subscriptions: string[] = [];
+  let settled: Settled = { subscriptions: [] };
   const { timeline, ...origin } = await recover({
     engine: job.engine,
     logFile: job.logFile,
@@ -70,11 +70,11 @@ export async function makeDataBy(
     settings: { shared_buffers: '256MB', huge_pages: 'off' },
     settle: async (connect) => {
       await resetSlots(connect('postgres'), job.archiveSlots);
-      subscriptions = await settleCopy(connect, secrets);
+      settled = await settleCopy(connect, secrets);
     },
   });
   const timelines = await openDataDirectory(account, join(dir, 'data')).history(timeline);
-  return { timeline, timelines, ...origin, subscriptions };
+  return { timeline, timelines, ...origin, ...settled };
 }
 
 /** The first timeline from `least` on that comes after all in the archive. */
