@@ -107,6 +107,21 @@ test('rows do not return to a parent that has been replaced, but to one that was
   expect(await rowsOf('letters')).toBe('(1,1,a)');
 });
 
+test('rows do not return to a parent that is replaced between the undo and the merge', async () => {
+  const mistake = await make(
+    `create table shops (id int primary key, code text unique, visits int); create table sales (id int primary key, shop int references shops);
+     insert into shops values (1, 'a', 0), (2, 'b', 0), (3, 'c', 0); insert into sales select id, id from shops`,
+    'delete from sales',
+  );
+  await ask("update shops set code = 'A', visits = 1 where id = 1");
+  const { merge } = await undo(mistake);
+  await ask(`update shops set visits = 1 where id = 2;
+    delete from shops where id = 3; insert into shops values (3, 'stranger', 0)`);
+  await expect(ask(merge!)).rejects.toThrow('would return to other rows of public.shops');
+  await undo(mistake, '--merge', '--skip-conflicts');
+  expect(await rowsOf('sales')).toBe('(1,1) (2,2)');
+});
+
 test('a mistake is merged a second time only after its merge has been undone', async () => {
   const mistake = await make(
     'create table rates (id int primary key, n int); insert into rates values (1, 5)',

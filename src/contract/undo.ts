@@ -7,6 +7,7 @@ import {
   nullable,
   object,
   oneOf,
+  optional,
   text,
   textOrNull,
   texts,
@@ -42,8 +43,19 @@ export const UNDO_RECORD = format({
     identifying: list(integer),
     /** Null unless the mistake may have put other rows under former keys (engine/undo/replacing.ts). */
     replacing: nullable(object({ columns: list(integer), hasDeleted: boolean })),
-    /** Checksums of the rows to which the lost ones referred (engine/undo/parents.ts). */
-    parents: list(object({ oid: integer, key: texts, groups: list(texts), checksums: text })),
+    /**
+     * Checksums of the rows to which the lost ones referred (engine/undo/parents.ts). With `since`, they
+     * count only for the rows that this transaction or a later one has written.
+     */
+    parents: list(
+      object({
+        oid: integer,
+        key: texts,
+        groups: list(texts),
+        checksums: text,
+        since: optional(integer),
+      }),
+    ),
     /** How far its sequences were before the mistake. */
     sequences: list(object({ oid: integer, value: matching(/^-?\d{1,19}$/) })),
     /** The former OIDs of the dropped tables that the same undo has brought back. */

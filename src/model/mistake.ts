@@ -144,3 +144,11 @@ export const undone = object({
   commands: optional(described(texts, 'how pg_dump brings back other kinds of objects')),
 });
 export type Undone = TypeOf<typeof undone>;
+
+/** A table that a mistake has updated, or to which its rows refer (engine/undo/parents.ts). */
+export interface FormerParent {
+  /** Its OID at the time of the mistake. */
+  oid: number;
+  /** The first transaction that may have given one of its keys to a new row. Null if any may have. */
+  since: number | null;
+}

@@ -120,8 +120,9 @@ export const asOwner = (target: Target): Target => ({
   database: NAME,
 });
 
-const onPrivateTables = (statement: string): string => `do $$ declare own regclass; begin
-  for own in select oid from pg_class where relkind = 'r' and relname ~ '_(before|lost|after)_' loop
+const onPrivateTables = (statement: string, kinds = 'before|lost|after'): string =>
+  `do $$ declare own regclass; begin
+  for own in select oid from pg_class where relkind = 'r' and relname ~ '_(${kinds})_' loop
     execute format('${statement}', own);
   end loop; end $$`;
 
@@ -136,7 +137,7 @@ export async function withEdits(
   await undo();
   await run(asOwner(superuser), onPrivateTables('alter table %s alter id type public.checked'));
   await expect(merge()).rejects.toThrow('have been changed');
-  await run(asOwner(superuser), onPrivateTables('drop table %s'));
+  await run(asOwner(superuser), onPrivateTables('drop table %s', 'before|lost|after|keys1'));
   await undo();
   await run(asOwner(superuser), EDITS);
   await merge();

@@ -3,7 +3,7 @@
  * are read there, and in which tables a key may have got a new owner since.
  */
 import { FIRST_OID } from '../../engine/privileged.ts';
-import { isOfTable, type Mistake } from '../../model/mistake.ts';
+import { isOfTable, type FormerParent, type Mistake } from '../../model/mistake.ts';
 import { parseLsn, type Lsn } from '../../system/lsn.ts';
 import type { SystemFolder } from '../repository.ts';
 import type { Search } from '../restore/locate.ts';
@@ -36,8 +36,8 @@ export interface Surveyed {
   before: Stop;
   /** Null if the mistake has only dropped and truncated, so that what it left is known. */
   after: Stop | null;
-  /** Today's OIDs of the parents in which a key may have been reused, and their OIDs at that time. */
-  reused: Map<number, number>;
+  /** By today's OID. */
+  parents: Map<number, FormerParent>;
 }
 
 export interface Question {
@@ -50,6 +50,8 @@ export interface Question {
   extensionTables: readonly number[];
   /** The primary's position. */
   flushed: Lsn;
+  /** All earlier transactions had ended at that position. */
+  xmin: number;
 }
 
 /** The tables into whose files a commit has written. Those that it has created have no OID before. */
@@ -137,7 +139,7 @@ class Surveyor {
 
   /** @param isComplete whether all commits up to now were seen */
   finish(isComplete: boolean): Surveyed[] {
-    const { mistakes } = this.#question;
+    const { mistakes, xmin } = this.#question;
     // The merge itself finds the new owners of their keys.
     const emptied = new Set(
       mistakes
@@ -146,9 +148,9 @@ class Surveyor {
     );
     for (const [one, parents] of this.#parents)
       for (const { today, former, root, files } of parents) {
-        if (emptied.has(former) || (isComplete && today === former && !this.#refilled.has(root)))
-          continue;
-        one.reused.set(today, former);
+        if (emptied.has(former)) continue;
+        const isSound = isComplete && today === former && !this.#refilled.has(root);
+        one.parents.set(today, { oid: former, since: isSound ? xmin : null });
         for (const file of files) one.before.unread.get(one.mistake.databaseOid)!.delete(file);
       }
     return this.found.toReversed();
@@ -191,7 +193,12 @@ class Surveyor {
       const files = before.unread.get(database)!;
       for (const file of files) if (!unread.has(file)) files.delete(file);
     } else this.#changed.clear();
-    const one = { mistake, before, after: needsAfter ? stopAt(lsn + 1n) : null, reused: new Map() };
+    const one = {
+      mistake,
+      before,
+      after: needsAfter ? stopAt(lsn + 1n) : null,
+      parents: new Map(),
+    };
     this.found.push(one);
 
     const byName = new Map(tables.all().map((oid) => [tables.name(oid), oid]));

@@ -1,6 +1,6 @@
 /** Puts what a mistake has done to tables that exist into private tables beside them. */
 import type { TableVersion, UndoPlan, UndoRecord } from '../../contract/undo.ts';
-import type { Mistake, Undone } from '../../model/mistake.ts';
+import type { FormerParent, Mistake, Undone } from '../../model/mistake.ts';
 import { watchTables } from '../name-check.ts';
 import { quoteLiteral } from '../quote.ts';
 import { compareSql } from './compare.ts';
@@ -25,7 +25,7 @@ export interface Staging extends Sides {
   mistake: Mistake;
   /** The copy from just after the mistake, if it is needed. */
   after: Session | null;
-  reused: ReadonlyMap<number, number>;
+  parents: ReadonlyMap<number, FormerParent>;
   progress: Progress;
 }
 
@@ -183,7 +183,7 @@ async function stage(staging: Staging, living: Living, claimed: Set<number>): Pr
   );
   const parents: UndoRecord['parents'] = [];
   const referring = { queries: lost.rows === 0 ? [] : queries, labels };
-  for (const one of await parentRowsOf(staging, table.oid, referring, staging.reused)) {
+  for (const one of await parentRowsOf(staging, table.oid, referring, staging.parents)) {
     const from = {
       copy,
       definition: 'key text, checksums int8[]',
@@ -191,8 +191,9 @@ async function stage(staging: Staging, living: Living, claimed: Set<number>): Pr
       owner: one.owner,
     };
     const { label } = await load(`keys${parents.length + 1}`, from);
+    const { oid, key, groups, since } = one;
     if (label !== null)
-      parents.push({ oid: one.oid, key: one.key, groups: one.groups, checksums: label });
+      parents.push({ oid, key, groups, checksums: label, ...(since !== undefined && { since }) });
   }
   const record = {
     format: 1 as const,
@@ -203,7 +204,7 @@ async function stage(staging: Staging, living: Living, claimed: Set<number>): Pr
     lost: lost.label,
     written: written?.label ?? null,
     identifying:
-      after && written?.label && staging.reused.has(table.oid)
+      after && written?.label && staging.parents.get(table.oid)?.since === null
         ? await distinctColumns(after.copy, after.shape, 2)
         : [],
     replacing:

@@ -140,7 +140,11 @@ const mergingOf = (living: Place[]): string[] =>
       ];
 
 /** A mistake that has written needs its tables before and after it. The last stop needs no fork. */
-async function forkBytesOf(primary: Session, mistakes: readonly Mistake[]): Promise<number> {
+async function forkBytesOf(
+  primary: Session,
+  mistakes: readonly Mistake[],
+  parents: Inspection['parents'],
+): Promise<number> {
   const tables = mistakes.flatMap(({ losses, inserted = [] }, at) => {
     const oids = new Set(
       [
@@ -148,7 +152,9 @@ async function forkBytesOf(primary: Session, mistakes: readonly Mistake[]): Prom
         ...inserted,
       ].map(({ oid }) => oid),
     );
-    return at === 0 ? [...oids] : [...oids, ...oids];
+    const before =
+      at === 0 && oids.size === 0 ? [] : new Set([...oids, ...parents.map(({ oid }) => oid)]);
+    return at === 0 ? [...before] : [...before, ...oids];
   });
   const [bytes] = await primary.run(`select coalesce(sum(pg_table_size(member)), 0)
     from unnest(${oidArray(tables)}) one, lateral ${withPartitions('one')} members(member)`);
@@ -249,6 +255,7 @@ export function inspect(
         /^(update|drop-column|alter-type)$/.test(kind) ? oid : [],
       ),
     );
+    const parents = await parentsOf(session, existing, updated);
     return {
       steps: sentencesFor(pending, places, merges),
       merging: mergingOf(places.filter(isLiving)),
@@ -256,9 +263,9 @@ export function inspect(
       rowsOnly: new Set(rowsOnly.map(({ id }) => id)),
       withInserted,
       hasLiving: places.some(isLiving),
-      parents: await parentsOf(session, existing, updated),
+      parents,
       extensionTables: (await session.run(EXTENSION_TABLES)).map(Number),
-      forkBytes: await forkBytesOf(session, pending),
+      forkBytes: await forkBytesOf(session, pending, parents),
     };
   });
 }

@@ -3,12 +3,14 @@
  * new row has got its key, the foreign key alone would not notice.
  *
  * Nothing but the values tells such a row from one that was updated. So an undo keeps checksums of the
- * parents: one of the whole row, and one of each column whose values are nearly all different, such as
- * a login or a time of creation. A row of today is the same one if any checksum still matches. This is
- * only done where the WAL shows an insertion after a deletion (backup/mistakes/survey.ts). The rows
- * that the mistake has updated are recognized by such columns, too.
+ * parents: one of the whole row, and one of each column whose values are unique or nearly all different,
+ * such as a login or a time of creation. A row of today is the same one if any checksum still matches.
+ * Unless the WAL shows an insertion after a deletion (backup/mistakes/survey.ts), only the rows that are
+ * written after the undo has begun need that proof. If it does, the rows that the mistake has updated
+ * are recognized by such columns, too.
  */
 import type { UndoRecord } from '../../contract/undo.ts';
+import type { FormerParent } from '../../model/mistake.ts';
 import { quoteIdent } from '../quote.ts';
 import { IS_COLUMN } from './recipes/recipe.ts';
 import { oidArray, type Session, type Sides } from './session.ts';
@@ -82,29 +84,33 @@ const labelsOf = (table: string, numbers: string): string =>
 /**
  * To be called when the copy has today's names.
  * @param lost queries for the lost rows of `table`, and the columns that they have
- * @param reused the former OIDs of the parents that are in doubt, by today's
+ * @param parents by today's OID
  */
 export async function parentRowsOf(
   { copy, primary }: Sides,
   table: number,
   lost: { queries: string[]; labels: string[] },
-  reused: ReadonlyMap<number, number>,
+  parents: ReadonlyMap<number, FormerParent>,
 ): Promise<ParentRows[]> {
-  if (reused.size === 0 || lost.queries.length === 0) return [];
+  if (parents.size === 0 || lost.queries.length === 0) return [];
   const keys = await primary.rows<{
     oid: number;
     owner: string;
     key: string[];
     own: string[];
     labels: string[];
+    unique: string[];
   }>(`
     select distinct confrelid::int8 as oid, pg_get_userbyid(relowner) as owner, ${labelsOf('confrelid', 'confkey')} as key, ${labelsOf('conrelid', 'conkey')} as own,
-      array(select attname from pg_attribute where attrelid = confrelid and ${IS_COLUMN}) as labels
+      array(select attname from pg_attribute where attrelid = confrelid and ${IS_COLUMN}) as labels,
+      array(select attname from pg_index join pg_attribute on (attrelid, attnum) = (indrelid, indkey[0])
+        where indrelid = confrelid and indisunique and indisvalid and indnkeyatts = 1 and indpred is null) as "unique"
     from pg_constraint join pg_class root on root.oid = coalesce(pg_partition_root(confrelid), confrelid)
-    where contype = 'f' and conparentid = 0 and conrelid in ${treesOf(oidArray([table]))} and confrelid = any(${oidArray([...reused.keys()])})`);
+    where contype = 'f' and conparentid = 0 and conrelid in ${treesOf(oidArray([table]))} and confrelid = any(${oidArray([...parents.keys()])})`);
   const found: ParentRows[] = [];
-  for (const { oid, owner, key, own, labels } of keys) {
-    const shape = (await shapeOf(copy, reused.get(oid)!))!;
+  for (const { oid, owner, key, own, labels, unique } of keys) {
+    const { oid: former, since } = parents.get(oid)!;
+    const shape = (await shapeOf(copy, former))!;
     const { columns, leaves } = shape;
     const common = columns.map(({ label }) => label).filter((label) => labels.includes(label));
     const others = common.filter((label) => !key.includes(label));
@@ -116,14 +122,15 @@ export async function parentRowsOf(
       .join(' union all ');
     const distinct = await distinctColumns(copy, shape, LEAST_SAMPLE);
     const identifying = columns.filter(
-      ({ number, label }) => distinct.includes(number) && others.includes(label),
+      ({ number, label }) =>
+        (distinct.includes(number) || unique.includes(label)) && others.includes(label),
     );
     const groups = [others, ...identifying.map(({ label }) => [label])];
     const referred = lost.queries
       .map((query) => `select ${keyText(of('b', own))} from ${query} b`)
       .join(' union all ');
     const query = `(select ${keyText(of('t', key))}, ${checksumsOf('t', groups)} from (${rows}) t where ${keyText(of('t', key))} in (${referred}))`;
-    found.push({ oid, owner, key, groups, queries: [query] });
+    found.push({ oid, owner, key, groups, queries: [query], ...(since !== null && { since }) });
   }
   return found;
 }

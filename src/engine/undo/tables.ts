@@ -1,5 +1,5 @@
 /** Brings back the tables and schemas of some mistakes, in one transaction on the primary. */
-import type { Mistake, Undone } from '../../model/mistake.ts';
+import type { FormerParent, Mistake, Undone } from '../../model/mistake.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { quoteLiteral } from '../quote.ts';
 import { putBeside, type Living, type Staged } from './beside.ts';
@@ -37,8 +37,8 @@ export interface Copies {
   mistake: Mistake;
   before: Session;
   after: Session | null;
-  /** The former OIDs of the parents in which a key may have been reused, by today's. */
-  reused: ReadonlyMap<number, number>;
+  /** By today's OID. */
+  parents: ReadonlyMap<number, FormerParent>;
 }
 
 export interface Returning extends Progress {

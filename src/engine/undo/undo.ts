@@ -1,5 +1,5 @@
 /** Brings what mistakes have destroyed from copies of the moments around them into the primary. */
-import type { Merged, Mistake, Undone } from '../../model/mistake.ts';
+import type { FormerParent, Merged, Mistake, Undone } from '../../model/mistake.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { quoteLiteral } from '../quote.ts';
 import type { SqlTarget } from '../sql.ts';
@@ -48,8 +48,8 @@ export interface Source {
   mistake: Mistake;
   /** Starts the copies from just before and just after it, and returns what openCopy() does. */
   open(): Promise<{ before: SqlTarget; after: SqlTarget | null }>;
-  /** The former OIDs of the parents in which a key may have been reused, by today's. */
-  reused: ReadonlyMap<number, number>;
+  /** By today's OID. */
+  parents: ReadonlyMap<number, FormerParent>;
 }
 
 export interface UndoOptions extends Progress {

@@ -68,7 +68,7 @@ export async function restoreSources(
     settings: { ...THROWAWAY, ...FORK_SETTINGS },
   };
   const running = new Map<Stop, SqlTarget>();
-  return surveyed.map(({ mistake, before, after, reused }) => {
+  return surveyed.map(({ mistake, before, after, parents }) => {
     const reach = async (stop: Stop): Promise<SqlTarget> => {
       const server = servers.get(stop)!;
       if (!running.has(stop)) {
@@ -82,6 +82,6 @@ export async function restoreSources(
         if (stop !== before && running.delete(stop)) await servers.get(stop)!.stop('immediate');
       return { before: await reach(before), after: after && (await reach(after)) };
     };
-    return { mistake, reused, open };
+    return { mistake, parents, open };
   });
 }

@@ -17,6 +17,8 @@ export interface Primary {
   systemIdentifier: string;
   history: TimelineHistory;
   flushed: Lsn;
+  /** All earlier transactions had ended before `flushed` was read. */
+  xmin: number;
   walLimits: WalLimits;
   /** Those of its group. */
   members: MemberStatus[];
@@ -25,13 +27,14 @@ export interface Primary {
 /** It fails during recovery. pg_control has a new timeline only after the next checkpoint. */
 const FACTS = `
   select system_identifier::text as system, lsn::text, timeline,
+    pg_snapshot_xmin(pg_current_snapshot())::xid::text as xmin,
     current_setting('server_version_num')::int / 10000 as major,
     (select json_object_agg(name, setting::int8 * 1048576)::text from pg_settings
       where name in ('max_wal_size', 'max_slot_wal_keep_size', 'wal_keep_size')) as limits,
     pg_read_binary_file('pg_wal/' || timeline || '.history', 0, 100000000, true) as history
   from pg_control_system(), pg_current_wal_flush_lsn() lsn, substr(pg_walfile_name(lsn), 1, 8) timeline`;
 
-interface Facts extends Record<'system' | 'lsn' | 'timeline' | 'limits', string> {
+interface Facts extends Record<'system' | 'lsn' | 'timeline' | 'limits' | 'xmin', string> {
   major: number;
   history: Buffer | null;
 }
@@ -40,12 +43,13 @@ async function ask(target: SqlTarget): Promise<Omit<Primary, 'members'>> {
   const [facts] = await inSession(new SqlSession(target), (sql) =>
     sql.query<Facts>(FACTS, [], { timeoutMs: PATIENT.connectTimeoutMs }),
   );
-  const { system, lsn, timeline, major, history, limits } = facts!;
+  const { system, lsn, timeline, major, history, limits, xmin } = facts!;
   return {
     target: { ...target, major },
     systemIdentifier: system,
     history: parseHistory(Number.parseInt(timeline, 16), history?.toString() ?? ''),
     flushed: parseLsn(lsn),
+    xmin: Number(xmin),
     walLimits: JSON.parse(limits) as WalLimits,
   };
 }

@@ -149,7 +149,7 @@ async function surveyOf(
   const [mistake, other] = pending as [Mistake, Mistake | undefined];
   if (other === undefined && !hasLiving) {
     const before = { lsn: parseLsn(mistake.before), unread: new Map() };
-    return [{ mistake, before, after: null, reused: new Map() }];
+    return [{ mistake, before, after: null, parents: new Map() }];
   }
   progress.step('find where the copy has to stop');
   const question = {
@@ -158,6 +158,7 @@ async function surveyOf(
     parents,
     extensionTables,
     flushed: primary.flushed,
+    xmin: primary.xmin,
   };
   return survey(system, question, { signal, onProgress: (text) => progress.detail(text) });
 }

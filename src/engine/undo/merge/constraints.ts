@@ -136,10 +136,11 @@ export function strangersOf(merge: Merge, { child, parent }: ForeignKey): string
   return (targetAt(merge, child)?.deltas ?? [])
     .flatMap(({ parents }) => parents)
     .filter(({ oid, key }) => oid === parent.relation && key.join('\0') === labels.join('\0'))
-    .map(({ key, groups, from }) => {
+    .map(({ key, groups, from, since }) => {
       const present = groups.map((group) => (group.every(exists) ? group : []));
       const text = keyText(key.map((label) => `t.${quoteIdent(label)}`));
-      return `EXISTS (SELECT FROM ${from} b WHERE b.key = ${text} AND NOT b.checksums && ${checksumsOf('t', present)})`;
+      const isNew = since === undefined ? '' : ` AND age(t.xmin) <= age('${since}'::xid)`;
+      return `EXISTS (SELECT FROM ${from} b WHERE b.key = ${text}${isNew} AND NOT b.checksums && ${checksumsOf('t', present)})`;
     });
 }
 

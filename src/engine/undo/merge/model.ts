@@ -21,7 +21,7 @@ export interface Delta {
   /** If the mistake may have put other rows under former keys: the columns that tell (../replacing.ts). */
   replacing: { columns: string[]; hasDeleted: boolean } | null;
   /** Checksums of its parents (../parents.ts), with the groups of columns that still exist. */
-  parents: { oid: number; key: string[]; groups: string[][]; from: string }[];
+  parents: { oid: number; key: string[]; groups: string[][]; from: string; since?: number }[];
 }
 
 export interface TargetColumn extends Column {

@@ -2,7 +2,14 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
-import type { Loss, Merged, Mistake, MistakeKind, Undone } from '../../../model/mistake.ts';
+import type {
+  FormerParent,
+  Loss,
+  Merged,
+  Mistake,
+  MistakeKind,
+  Undone,
+} from '../../../model/mistake.ts';
 import { UNDO_LOGINS } from '../../../model/top.ts';
 import { command, TestPostgres } from '../../../wal/testing/postgres.ts';
 import { quoteIdent, quoteLiteral } from '../../quote.ts';
@@ -251,7 +258,7 @@ export class Scene {
       const copies = this.#copies
         .get(mistake)
         ?.map((database) => ({ ...servers.primary, database }));
-      const reused = new Map<number, number>();
+      const inDoubt = new Map<number, FormerParent>();
       for (const { oid, schema, table } of copies ? parents : []) {
         const [former] = await inDatabase(
           servers.primary,
@@ -262,13 +269,13 @@ export class Scene {
               `select to_regclass(${quoteLiteral(`${quoteIdent(schema)}.${quoteIdent(table)}`)})::oid`,
             ),
         );
-        if (former) reused.set(oid, Number(former));
+        if (former) inDoubt.set(oid, { oid: Number(former), since: null });
       }
       const open: Source['open'] = async () =>
         copies
           ? { before: copies[0]!, after: copies[1]! }
           : { before: await openCopy(servers.copy, mistake, QUIET.signal), after: null };
-      sources.push({ mistake, reused, open });
+      sources.push({ mistake, parents: inDoubt, open });
     }
     return bringBack(servers.primary, sources, {
       ...QUIET,
