@@ -23,8 +23,11 @@ create or replace view pg_catalog.pgxc_class as
 
 -- An outdated map of the rows does no harm with Citus, so its version never changes.
 create or replace view pg_catalog.pgxc_map as select 0::int8 as version;
-grant select on pg_catalog.pgxc_class, pg_catalog.pgxc_map to public;
-${markAsBuiltIn(['pgxc_class', 'pgxc_map'])}
+
+-- How many rows have been deleted from pg_dist_transaction (hold.ts).
+create unlogged table if not exists pg_catalog.pgxc_forgotten (records int8);
+grant select on pg_catalog.pgxc_class, pg_catalog.pgxc_map, pg_catalog.pgxc_forgotten to public;
+${markAsBuiltIn(['pgxc_class', 'pgxc_map', 'pgxc_forgotten'])}
 
 create or replace function pg_catalog.pgxc_distribute(relation regclass, method "char", key name) returns void
 language plpgsql set search_path = pg_catalog, pg_temp as $$
@@ -69,11 +72,18 @@ begin
   lock pg_dist_transaction in share mode;
 end $$;
 
+-- If a node committed asynchronously, it could lose its part, or values of sequences, while the others keep theirs.
 create or replace function pg_catalog.pgxc_use_two_phases() returns void language plpgsql as $$
 begin
-  if not pg_catalog.current_setting('transaction_read_only')::pg_catalog.bool then
-    delete from information_schema.pgxc_two_phases;
+  if pg_catalog.current_setting('transaction_read_only')::pg_catalog.bool then
+    return;
   end if;
+  if pg_catalog.current_setting('synchronous_commit') operator(pg_catalog.=) any ('{off,local,remote_write}') then
+    set local citus.propagate_set_commands = local;
+    set local synchronous_commit = on;
+    set local citus.propagate_set_commands to default;
+  end if;
+  delete from information_schema.pgxc_two_phases;
 end $$;
 ${READING_FUNCTIONS}`;
 

@@ -8,7 +8,7 @@ import type { Backend } from '../../router/servers/backend.ts';
 import type { SessionState } from '../../router/session/session-state.ts';
 import { PARSED_BYTES, traitsOf } from '../../router/sql/statement.ts';
 import type { Traits } from '../../router/sql/traits.ts';
-import { commandComplete, noticeResponse } from '../../wire/backend.ts';
+import { commandComplete } from '../../wire/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
 import { ALL_DEFINITIONS, CHANGED_DEFINITIONS } from '../catalog/extent.ts';
@@ -18,7 +18,8 @@ import { describe } from '../session/exchange.ts';
 import type { Context } from '../session/context.ts';
 import { Executor, type Engine, type Statement } from '../execute/executor.ts';
 import { logSequences } from '../execute/unlogged-sequences.ts';
-import type { Routines } from '../catalog/routines.ts';
+import type { Tables } from '../catalog/tables.ts';
+import { Unread } from '../catalog/unread.ts';
 import { isOldMap } from '../execute/old-map.ts';
 import type { Request } from '../session/request.ts';
 import type { SessionView } from '../session/session-view.ts';
@@ -28,20 +29,17 @@ import { skipsExtension } from './extensions.ts';
 import { correctionOf, runCorrected } from './inserts.ts';
 import { Gate, type GateOptions } from './gate.ts';
 import { Hold, Pauses } from './hold.ts';
+import { awaitWriters, lockOnGtm, type TableLock } from './locks.ts';
 import { fitsInBlock, refuseOwnCommits } from './procedures.ts';
 import { leavesNothing, readsShards } from './reads.ts';
 import { refuseSecondNode } from './serializable.ts';
 import { Snapshots, type Locking } from './snapshot.ts';
 import { SqlText } from '../plan/sql-text.ts';
-import { checkSystemColumns, SYSTEM_COLUMN_NAME } from '../plan/system-columns.ts';
-import { parseStatement, tryParse } from '../plan/tree.ts';
+import { tryParse } from '../plan/tree.ts';
 import {
-  refuseRandomCopies,
   refuseSettingsOnShards,
-  refuseTableOids,
   refuseWrongAnswers,
-  refuseWrongViews,
-  refuseWrongDefinitions,
+  refuseWrongDefinition,
 } from './wrong-answers.ts';
 import { hasLostNode, outcomeUnknown, translate } from './errors.ts';
 import { hasSettingsToPassOn, liftLimits, passOnSettings, SHAPING_VALUES } from './settings.ts';
@@ -49,10 +47,11 @@ import { hasSettingsToPassOn, liftLimits, passOnSettings, SHAPING_VALUES } from 
 export function citusEngine(options: GateOptions): Engine {
   const gate = new Gate(options);
   const snapshots = new Snapshots(options, gate);
-  const pauses = new Pauses(new Hold(options, gate));
+  const pauses = new Pauses(new Hold(options, gate), gate, options.waitMs);
   return {
     ready: (gtm) => gate.awaitSetUp(gtm),
-    executor: (context, view) => new CitusExecutor(context, view, gate, snapshots, pauses),
+    executor: (context, view) =>
+      new CitusExecutor(context, view, gate, snapshots, pauses, options.waitMs),
     close: () => {
       snapshots.close();
       pauses.close();
@@ -72,28 +71,20 @@ const USES_ROWS =
 const RUNS_CODE = /^(?:call|do)$/;
 /** DDL that may compute values on the datanodes, or leave an unlogged sequence. */
 const DEFINES_ROWS = /^(?:alter table|create (?:unique )?index)\b|^(?:create|alter) .*\bunlogged\b/;
-const USE_TWO_PHASES = 'select pg_catalog.pgxc_use_two_phases();';
+/** Only a warning tells that somebody has canceled a commit's wait for the replicas. */
+const HEAR_WARNINGS = 'set local client_min_messages = warning;';
+const USE_TWO_PHASES = `${HEAR_WARNINGS} select pg_catalog.pgxc_use_two_phases();`;
 const STAYS_ON_GTM = /^\s*create\s+(?:unlogged\s+)?table\s(?!\s*if\s|[^]*\bpartition\s+of\b)/i;
 const NOT_DISTRIBUTED = {
   message: 'the table is not distributed, so its rows are stored on the gtm',
   hint: 'Use ALTER TABLE with DISTRIBUTE BY, or create_distributed_table().',
 };
-const NOT_HELD = noticeResponse({
-  severity: 'WARNING',
-  code: '01000',
-  message: 'the statement may have seen a transaction as committed on only some shards',
-  detail: 'Commits could not be held back for as long as it ran.',
-  hint: 'Use REPEATABLE READ, or run the statement outside a transaction block.',
-});
-const PROPAGATE_LOCKS = 'set local citus.enable_ddl_propagation';
-
-/** The analyses that have passed the checks for which literals do not matter. */
-const accepted = new WeakSet<Statement>();
 
 class CitusExecutor extends Executor {
   readonly #gate: Gate;
   readonly #snapshots: Snapshots;
   readonly #pauses: Pauses;
+  readonly #waitMs: number;
   /** The settings that the open transaction has passed on to the datanodes; null if none. */
   #passedOn: SessionState | null = null;
   /** Where the open transaction has first written: the gtm, or a datanode and a key. */
@@ -103,6 +94,10 @@ class CitusExecutor extends Executor {
   #hasCursor = false;
   /** Whether its snapshots are those of one statement, which follows them at once. */
   #isBrief = false;
+  /** Whether it has its snapshots although PostgreSQL would not have taken one yet. */
+  #isEarly = false;
+  /** The locks that the datanodes are to take before their snapshots. */
+  #held: readonly TableLock[] = [];
 
   constructor(
     context: Context,
@@ -110,11 +105,13 @@ class CitusExecutor extends Executor {
     gate: Gate,
     snapshots: Snapshots,
     pauses: Pauses,
+    waitMs: number,
   ) {
     super(context, view);
     this.#gate = gate;
     this.#snapshots = snapshots;
     this.#pauses = pauses;
+    this.#waitMs = waitMs;
     view.loginSettings = SHAPING_VALUES;
     const { transaction } = context;
     transaction.finish = async () => {
@@ -145,21 +142,46 @@ class CitusExecutor extends Executor {
     return this.view.readsConsistently !== false || this.context.transaction.isSerializable;
   }
 
+  override run(request: Request): Promise<Buffer> {
+    const { transaction } = this.context;
+    const lacksSnapshots =
+      (transaction.awaitsSnapshot && this.#wantsSnapshots) || this.#isToBeRaised;
+    return lacksSnapshots && firstWord(request) === 'lock'
+      ? this.#lockFirst(request)
+      : super.run(request);
+  }
+
+  get #isToBeRaised(): boolean {
+    const { transaction } = this.context;
+    return (
+      this.view.readsConsistently === true && transaction.status === 'T' && !transaction.has(GTM)
+    );
+  }
+
+  /** Executes LOCK before the snapshots. It bypasses the analysis, which may need a query on the gtm. */
+  async #lockFirst(request: Request): Promise<Buffer> {
+    const { transaction, database } = this.context;
+    const { datanodes } = database.tables;
+    if (!transaction.isolated) await transaction.setModes('isolation level repeatable read');
+    await this.#join(null);
+    const [end, held] = await lockOnGtm(transaction, this.#gate, () =>
+      this.forward(GTM, request, true),
+    );
+    this.#held = held;
+    await awaitWriters(transaction, this.#gate, datanodes, held, this.#waitMs);
+    return end;
+  }
+
   override async takeSnapshot(text: string): Promise<void> {
     if (!this.#wantsSnapshots) return;
-    const sql = new SqlText(text.slice(0, PARSED_BYTES));
-    // Citus would take the snapshots as soon as it sends LOCK to the datanodes.
-    if (sql.word(0) === 'lock' && sql.find(0, ';') === sql.tokens.length)
-      return this.#join({
-        before: async (gtm) => {
-          for (const one of [`${PROPAGATE_LOCKS} = off`, text, `${PROPAGATE_LOCKS} to default`])
-            await gtm.run(one);
-        },
-      });
+    const word = firstWord({ text });
     // Before these, the session's settings are read with a query.
-    const isAfterQuery = this.view.isStale && /^(?:reset|show|notify|\w*listen)$/.test(sql.word(0));
+    const isAfterQuery = this.view.isStale && /^(?:reset|show|notify|\w*listen)$/.test(word);
     // A rollback to a savepoint must not undo the settings that come with the snapshots.
-    if (takesSnapshot(text) || isAfterQuery || sql.word(0) === 'savepoint') await this.#join({});
+    const isEarly = isAfterQuery || word === 'savepoint';
+    if (!isEarly && !takesSnapshot(text)) return;
+    await this.#join({});
+    this.#isEarly = isEarly;
   }
 
   /**
@@ -171,10 +193,14 @@ class CitusExecutor extends Executor {
     const isNew = !transaction.has(GTM);
     if (isNew) {
       this.#passedOn = this.#writer = null;
-      this.#truncates = this.#hasCursor = false;
+      this.#truncates = this.#hasCursor = this.#isEarly = false;
+      this.#held = [];
     }
     if (locking !== null) {
-      await this.#snapshots.take(transaction, database.tables.datanodes, locking);
+      await this.#snapshots.take(transaction, database.tables.datanodes, {
+        ...locking,
+        held: this.#held,
+      });
       transaction.snapshotMap = database.tables.map;
       this.#isBrief = locking.within !== undefined;
     }
@@ -188,8 +214,7 @@ class CitusExecutor extends Executor {
     const { transaction } = this.context;
     if (transaction.status !== 'T') return;
     const isDue = writesOnGtm && transaction.awaitsSnapshot && this.#wantsSnapshots;
-    const isRaised = this.view.readsConsistently === true && !transaction.has(GTM);
-    await this.#join(isDue || isRaised ? {} : null);
+    await this.#join(isDue || this.#isToBeRaised ? {} : null);
     if (writesOnGtm) this.#noteWrite(GTM);
     const { state } = transaction;
     if (this.#passedOn === null ? !hasSettingsToPassOn(state) : this.#passedOn === state) return;
@@ -200,7 +225,12 @@ class CitusExecutor extends Executor {
   protected async execute(request: Request, statement: Statement): Promise<Buffer> {
     const { context, view } = this;
     const { transaction } = context;
-    this.#checkSupported(request, statement);
+    try {
+      this.#checkSupported(request, statement);
+    } catch (error) {
+      if (!(error instanceof Unread)) throw error;
+      return view.read(error).then(() => this.execute(request, statement));
+    }
     const isLocal = statement.kind === 'gtm' || readsOnlyCopies(statement);
     const correction =
       isLocal || request.maxRows > 0
@@ -220,7 +250,7 @@ class CitusExecutor extends Executor {
     const readsSeveral = isGuarded && key === null && (await this.#readsShards(request, statement));
     // The gtm delivers a notification before the datanodes have committed.
     if (isGuarded && view.isListening && nodes.length > 0 && !readsSeveral)
-      await this.#pauses.run(nodes, () => Promise.resolve());
+      await this.#pauses.pass(nodes, transaction.connections.interrupts);
     if (transaction.status !== 'I') {
       if (readsSeveral && this.#mayReadApart(request, statement))
         return this.#readApart(request, statement);
@@ -240,7 +270,7 @@ class CitusExecutor extends Executor {
             runCorrected(correction, text, description, request, context),
           ));
       if (transaction.snapshotMap !== null && !this.#isBrief && !isLocal)
-        await this.#snapshots.refuseIfMoved(transaction);
+        await this.#snapshots.refuseIfMoved(transaction).catch(this.#failAfter(() => end));
       return end;
     }
     try {
@@ -248,14 +278,28 @@ class CitusExecutor extends Executor {
         readsSeveral ||
         transaction.isSerializable ||
         (isGuarded && transaction.isIsolatedByDefault && key === null && !isLocal);
-      return await (owner !== null && !isIsolated && this.#mayGoDirectly(statement)
+      // Readers can only hold back a write of several keys if it commits in two phases.
+      const writesAnywhere = writes && key === null;
+      return await (owner !== null &&
+      !isIsolated &&
+      !writesAnywhere &&
+      this.#mayGoDirectly(statement)
         ? this.#onDatanode(owner, request, statement)
-        : this.#aloneOnGtm(request, statement, writes && owner === null, isIsolated));
+        : this.#aloneOnGtm(request, statement, writesAnywhere, isIsolated));
     } catch (error) {
       // Outside a transaction block, the datanode may have committed before it was lost.
       const isUnknown = writes && error instanceof UpstreamError && hasLostNode(error.error);
       throw isUnknown ? new UpstreamError(GTM, outcomeUnknown(error.error)) : error;
     }
+  }
+
+  /** Returns a handler for an error after a statement, which sends the rest of the row that the client is reading. */
+  #failAfter(answer: () => Buffer | undefined): (error: unknown) => never {
+    return (error) => {
+      const end = answer();
+      if (end !== undefined) this.context.writeUncompleted(end);
+      throw error;
+    };
   }
 
   /** Like readsShards(), but it looks into EXECUTE and FETCH. */
@@ -265,7 +309,7 @@ class CitusExecutor extends Executor {
     if (statement.kind === 'gtm' && this.#hasCursor && transaction.has(GTM))
       if (/^(?:fetch|move)$/.test(firstWord(request))) return true;
     if (statement.kind !== 'execute')
-      return readsShards(request.sample ?? request.text, statement, analyst.tables.routines);
+      return readsShards(request.sample ?? request.text, statement, analyst.tables);
     const { backend: gtm } = await transaction.reach(GTM);
     const [[source] = []] = await gtm.run(
       `select statement from pg_catalog.pg_prepared_statements
@@ -274,7 +318,7 @@ class CitusExecutor extends Executor {
     if (source == null) return false;
     const sql = new SqlText(source);
     const text = sql.slice(sql.word(0) === 'prepare' ? sql.find(0, 'as') + 1 : 0);
-    return readsShards(text, analyst.analyse(text), analyst.tables.routines);
+    return readsShards(text, analyst.analyse(text), analyst.tables);
   }
 
   /** Whether a read in a transaction block can have a transaction of its own. */
@@ -302,39 +346,40 @@ class CitusExecutor extends Executor {
 
   /** Reads in a READ COMMITTED transaction, while commits wait. */
   async #betweenCommits(request: Request, statement: Statement): Promise<Buffer> {
-    const { transaction, database, write } = this.context;
+    const { transaction, database } = this.context;
     // Citus reads the shards at the first FETCH.
     if (firstWord(request) === 'declare') {
       this.#hasCursor = true;
       return this.#onGtm(request, statement);
     }
     await lockingFor(request)((await transaction.on(GTM)).backend);
-    const [end, wereHeld] = await this.#pauses.run(database.tables.datanodes, () =>
-      this.#onGtm(request, statement),
-    );
-    if (!wereHeld) write(NOT_HELD);
-    return end;
+    let end: Buffer | undefined;
+    const read = async (): Promise<Buffer> => (end = await this.#onGtm(request, statement));
+    return this.#pauses
+      .run(database.tables.datanodes, transaction.connections.interrupts, read)
+      .catch(this.#failAfter(() => end));
   }
 
   /** Refuses statements to which Citus would give wrong answers. */
   #checkSupported(request: Request, statement: Statement): void {
     const text = request.sample ?? request.text;
     const { kind } = statement;
-    if (kind !== 'gtm' && this.context.transaction.inexactStyle !== null)
+    const { transaction } = this.context;
+    if (kind === 'refused' && hidesModes(text, transaction.isReadOnly)) throw statement.error;
+    if (this.#isEarly && transaction.snapshotMap !== null) {
+      if (firstWord(request) === 'lock')
+        throw notSupported(
+          'LOCK comes too late, because this transaction has its snapshots already',
+          'Run LOCK before SAVEPOINT, SHOW and RESET.',
+        );
+      this.#isEarly = !takesSnapshot(text);
+    }
+    if (kind !== 'gtm' && transaction.inexactStyle !== null)
       throw notSupported(
         'Citus would change values with this DateStyle or extra_float_digits',
         'Set DateStyle to ISO, and extra_float_digits to 1 or more.',
       );
-    if (kind === 'planned' || kind === 'routed') refuseTableOids(text, this.view.analyst);
-    if (kind !== 'planned') return;
-    refuseWrongAnswers(text, this.view.analyst);
-    if (SYSTEM_COLUMN_NAME.test(text))
-      checkSystemColumns(text, parseStatement(text), this.view.analyst);
-    if (!accepted.has(statement) && /\b(?:from|table)\b|^\s*merge/i.test(text)) {
-      refuseRandomCopies(text, this.view.analyst);
-      refuseWrongViews(text, this.view.analyst);
-    }
-    accepted.add(statement);
+    refuseWrongAnswers(text, statement, this.view.analyst);
   }
 
   /** Returns the datanodes that a statement may need. DDL also needs those that have no shards yet. */
@@ -370,9 +415,10 @@ class CitusExecutor extends Executor {
    * @param place as for #writer; null if the statement may write anywhere
    */
   #noteWrite(place: string | null): void {
+    const { transaction } = this.context;
     this.#writer ??= place;
-    if (place === null || place !== this.#writer)
-      this.context.transaction.beforeCommit = USE_TWO_PHASES;
+    if (place === null || place !== this.#writer) transaction.beforeCommit = USE_TWO_PHASES;
+    else if (place === GTM) transaction.beforeCommit ||= HEAR_WARNINGS;
   }
 
   /**
@@ -415,28 +461,27 @@ class CitusExecutor extends Executor {
       isIsolated ||
       this.view.readsConsistently === true ||
       hasSettingsToPassOn(transaction.state);
-    const { routines } = this.view.analyst.tables;
+    const { tables } = this.view.analyst;
     if (RUNS_CODE.test(firstWord(request)))
-      refuseOwnCommits(request.text, routines, transaction.isSerializable);
-    if (!needsBlock || !usesRows(request, statement, routines))
+      refuseOwnCommits(request.text, tables, transaction.isSerializable);
+    if (!needsBlock || !usesRows(request, statement, tables))
       return this.#onGtm(request, statement);
-    return transaction.within(async () => {
-      if (isIsolated) await this.#join({ within: lockingFor(request) });
-      return this.execute(request, statement);
-    });
+    let end: Buffer | undefined;
+    return transaction
+      .within(async () => {
+        if (isIsolated) await this.#join({ within: lockingFor(request) });
+        return (end = await this.execute(request, statement));
+      })
+      .catch(this.#failAfter(() => end));
   }
 
   async #onGtm(request: Request, statement: Statement): Promise<Buffer> {
     const { context, view } = this;
     const { text } = request;
     const { kind } = statement;
-    if (
-      kind === 'define' ||
-      kind === 'maintain' ||
-      (kind === 'refused' && firstWord(request) === 'do')
-    )
-      await refuseWrongDefinitions(text, context);
-    if (kind === 'planned' || (kind === 'routed' && statement.pins.length > 0))
+    const definitions = refuseWrongAnswers(request.sample ?? text, statement, view.analyst);
+    for (const one of definitions) await refuseWrongDefinition(one.statement, context);
+    if (kind === 'routed' && statement.pins.length > 0)
       refuseSettingsOnShards(request.sample ?? text, view.analyst);
     if (kind === 'routed') return this.forward(GTM, request, true);
     if (kind === 'define' && (await skipsExtension(text, context)))
@@ -452,10 +497,9 @@ class CitusExecutor extends Executor {
       ? this.onGtm(request, { ...statement, writes: true })
       : this.forward(GTM, request, true));
     const { transaction } = context;
-    const mayUnlog =
-      /unlogged|serial|identity/i.test(text) && /^(?:create|alter|do)$/.test(firstWord(request));
-    const parsed = mayUnlog && transaction.has(GTM) ? tryParse(text) : null;
-    if (parsed != null) await logSequences((await transaction.on(GTM)).backend, parsed, text);
+    if (transaction.has(GTM))
+      for (const one of definitions)
+        await logSequences((await transaction.reach(GTM)).backend, one.statement, one.text);
     // The statement may be LISTEN or UNLISTEN.
     if (kind === 'gtm' && /listen/i.test(text)) view.changed();
     // The gtm found a table that the cached definitions lack, perhaps created by a function.
@@ -464,6 +508,13 @@ class CitusExecutor extends Executor {
     if (kind === 'define' && STAYS_ON_GTM.test(text)) context.notice(NOT_DISTRIBUTED);
     return end;
   }
+}
+
+/** Whether a refused SET would give the transaction modes or a snapshot that the coordinator has to know. */
+function hidesModes(text: string, isReadOnly: boolean): boolean {
+  const statement = /^(?:re)?set$/.test(firstWord({ text })) ? tryParse(text) : null;
+  if (statement == null || !('VariableSetStmt' in statement)) return false;
+  return isReadOnly || statement.VariableSetStmt.name?.toLowerCase() !== 'transaction_read_only';
 }
 
 /** The gtm has a copy of each replicated table, too. */
@@ -486,7 +537,8 @@ const lockingFor =
   (gtm: Backend): Promise<unknown> =>
     describe(gtm, text, types);
 
-const firstWord = ({ text }: Request): string => new SqlText(text.slice(0, PARSED_BYTES)).word(0);
+const firstWord = ({ text }: Pick<Request, 'text'>): string =>
+  new SqlText(text.slice(0, PARSED_BYTES)).word(0);
 
 const traitsIn = (text: string): Traits => traitsOf(text.length > PARSED_BYTES ? null : text);
 
@@ -494,11 +546,11 @@ const placesRows = (text: string): boolean =>
   traitsIn(text).functions.some((name) => PLACES_ROWS.test(name));
 
 /** Whether a statement may use the rows of distributed tables, and can run in a transaction block. */
-function usesRows({ text }: Request, statement: Statement, routines: Routines): boolean {
+function usesRows({ text }: Request, statement: Statement, tables: Tables): boolean {
   const { kind } = statement;
   const isLocal = kind === 'gtm' && !runsCodeOnGtm(statement);
   const sql = new SqlText(text.slice(0, PARSED_BYTES));
-  if (RUNS_CODE.test(sql.word(0))) return fitsInBlock(text, routines);
+  if (RUNS_CODE.test(sql.word(0))) return fitsInBlock(text, tables);
   if (kind === 'define' && DEFINES_ROWS.test(sql.tokens.map(({ word }) => word).join(' ')))
     return true;
   if (sql.word(0) === 'create')

@@ -5,6 +5,8 @@
  */
 import type { Backend } from '../../router/servers/backend.ts';
 import { sleep } from '../../system/lifecycle.ts';
+import { ClientError } from '../../wire/server.ts';
+import type { Interrupts } from '../session/interrupts.ts';
 import { GTM, onAll } from '../nodes.ts';
 import type { Gate, GateOptions } from './gate.ts';
 
@@ -21,7 +23,11 @@ select pg_catalog.pgxc_hold_commits()`;
 const WAITING_COMMIT = `
 select from pg_locks where not granted and mode <> 'ShareLock' and relation = 'pg_dist_transaction'::regclass
   and database = (select oid from pg_database where datname = current_database()) limit 1`;
+/** Grows with each commit in two phases, before any datanode shows it. */
+const COMMITS = `
+select count(*) + (select coalesce(sum(records), 0) from pgxc_forgotten) from pg_dist_transaction`;
 const POLL_MS = 10;
+const RETRY_MS = 50;
 /** How long statements may keep a commit waiting. */
 const LONGEST_MS = 1_000;
 
@@ -63,8 +69,10 @@ export class Hold {
 class Round {
   running = 0;
   isOver = false;
-  /** Resolves to the connection that has the lock, or to null if it could not get it. */
-  readonly begun = Promise.withResolvers<Backend | null>();
+  /** The result of COMMITS when the hold was given up, if statements were still running. */
+  commits: string | null = null;
+  /** Resolves to the connection that has the lock, or to the reason why it could not get it. */
+  readonly begun = Promise.withResolvers<Backend | Error>();
   readonly finished = Promise.withResolvers<void>();
   readonly nodes: readonly string[];
 
@@ -76,26 +84,51 @@ class Round {
 /** Runs the statements of any number of sessions between commits. */
 export class Pauses {
   readonly #hold: Pick<Hold, 'during' | 'close'>;
+  readonly #gate: Pick<Gate, 'ask'>;
+  readonly #waitMs: number;
   /** The round that further statements join, until a commit waits for it. */
   #open: Round | null = null;
   #last: Promise<void> = Promise.resolve();
 
-  constructor(hold: Pick<Hold, 'during' | 'close'>) {
+  constructor(hold: Pick<Hold, 'during' | 'close'>, gate: Pick<Gate, 'ask'>, waitMs: number) {
     this.#hold = hold;
+    this.#gate = gate;
+    this.#waitMs = waitMs;
   }
 
-  /** @returns the result of `work`, and whether commits were held back all the time */
-  async run<T>(nodes: readonly string[], work: () => Promise<T>): Promise<[T, boolean]> {
-    if (nodes.some((node) => this.#open?.nodes.includes(node) === false)) this.#open = null;
-    const round = (this.#open ??= this.#next(nodes));
-    round.running += 1;
+  /**
+   * Waits until no commit is under way.
+   * @throws ClientError 57P03 if that takes too long
+   */
+  async pass(nodes: readonly string[], interrupts: Pick<Interrupts, 'during'>): Promise<void> {
+    const [round] = await this.#enter(nodes, interrupts);
+    this.#leave(round);
+  }
+
+  /** @throws like pass(), and ClientError 72000 if a commit has gone on beside `work` */
+  async run<T>(
+    nodes: readonly string[],
+    interrupts: Pick<Interrupts, 'during'>,
+    work: () => Promise<T>,
+  ): Promise<T> {
+    const [round, gtm] = await this.#enter(nodes, interrupts);
     try {
-      const gtm = await round.begun.promise;
       const result = await work();
-      const answer = round.isOver ? null : await gtm?.run('select').catch(() => null);
-      return [result, answer != null];
+      if (!round.isOver && (await gtm.run('select').catch(() => null)) !== null) return result;
+      if (round.commits !== null) {
+        const [[commits] = []] = await interrupts.during(this.#gate.ask(GTM, COMMITS));
+        if (commits === round.commits) return result;
+      }
+      throw new ClientError(
+        '72000',
+        'the statement may have seen a transaction as committed on only some shards',
+        {
+          detail: 'Distributed commits could not be held back for as long as it ran.',
+          hint: 'Use REPEATABLE READ, or run the statement outside a transaction block.',
+        },
+      );
     } finally {
-      if ((round.running -= 1) === 0) this.#end(round);
+      this.#leave(round);
     }
   }
 
@@ -103,11 +136,40 @@ export class Pauses {
     this.#hold.close();
   }
 
+  async #enter(
+    nodes: readonly string[],
+    interrupts: Pick<Interrupts, 'during'>,
+  ): Promise<[Round, Backend]> {
+    for (const end = performance.now() + this.#waitMs; ; await sleep(RETRY_MS)) {
+      if (nodes.some((node) => this.#open?.nodes.includes(node) === false)) this.#open = null;
+      const round = (this.#open ??= this.#next(nodes));
+      round.running += 1;
+      const begun = await interrupts.during(round.begun.promise).catch((error: unknown) => {
+        this.#leave(round);
+        throw error;
+      });
+      if (!(begun instanceof Error)) return [round, begun];
+      this.#leave(round);
+      if (performance.now() > end)
+        throw new ClientError('57P03', 'a distributed commit has not ended in time', {
+          detail: begun.message,
+          hint: 'Try again. "pgorbit status" shows whether a node is down or lacks its quorum.',
+        });
+    }
+  }
+
+  #leave(round: Round): void {
+    if ((round.running -= 1) === 0) this.#end(round);
+  }
+
   #next(nodes: readonly string[]): Round {
     const round = new Round(nodes);
     this.#last = this.#last
       .then(() => this.#hold.during(nodes, (gtm) => this.#watch(round, gtm)))
-      .catch(() => this.#end(round));
+      .catch((error: Error) => {
+        round.begun.resolve(error);
+        this.#end(round);
+      });
     return round;
   }
 
@@ -120,13 +182,13 @@ export class Pauses {
       if (isAwaited && this.#open === round) this.#open = null;
       if (this.#open !== round) end = Math.min(end, performance.now() + LONGEST_MS);
     }
+    round.commits = (await gtm.run(COMMITS))[0]![0]!;
     this.#end(round);
   }
 
   #end(round: Round): void {
     if (this.#open === round) this.#open = null;
     round.isOver = true;
-    round.begun.resolve(null);
     round.finished.resolve();
   }
 }

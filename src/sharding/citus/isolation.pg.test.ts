@@ -2,11 +2,12 @@
 import { join } from 'node:path';
 import type { Client } from 'pg';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
-import { failure, value } from '../../router/testing/test-router.ts';
+import { cancel, failure, value } from '../../router/testing/test-router.ts';
 import { command, type TestPostgres } from '../../wal/testing/postgres.ts';
 import { GTM } from '../nodes.ts';
 import { findCitus, NO_CITUS } from '../testing/find-citus.ts';
 import { TestShards } from '../testing/test-shards.ts';
+import { CitusUpkeep } from './upkeep.ts';
 
 const citus = await findCitus();
 
@@ -28,6 +29,7 @@ create function total() returns int language plpgsql as $$ begin return (${SUM})
 create function bump(k int) returns void language plpgsql as $$ begin update t set n = n + 1 where id = k; end $$;
 create function relay() returns trigger language plpgsql as $$ begin perform bump(new.id); return new; end $$;
 create constraint trigger relay after insert on relay initially deferred for each row execute function relay();
+create function slowly() returns int language plpgsql as 'begin return (select count(*) from own); end';
 create role clerk login;
 grant all on t, r, own, numbers to clerk`;
 
@@ -151,26 +153,109 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
     },
   );
 
-  it('holds a commit on two shards back for a slow read, but not for ever', async () => {
-    await client.query(`create or replace function slowly() returns int language plpgsql
-      as 'begin return (select count(*) from own); end'`);
+  it.each(
+    ways([
+      ['begin isolation level repeatable read', 'lock r', 'lock t'],
+      ['begin isolation level serializable', "set local app.a = 'b'", 'lock own', 'lock total'],
+      ['set pgorbit.consistent_reads = on', 'begin', 'lock r', 'lock t in share mode'],
+    ]),
+  )('takes the snapshots after all locks: %s', async (_, way) => {
+    const reader = await session(...way.slice(0, -1));
+    const holder = await session('begin', 'update t set n = 7 where id = :a');
+    const locking = reader.query(way.at(-1)!);
+    await gtm.until(waitingFor('t'), '1');
+    await holder.query('commit');
+    await locking;
+    expect(await value(reader, SUM)).toBe(7);
+  });
+
+  it('locks the datanodes against statements that bypass the gtm, before their snapshots', async () => {
+    const datanode = shards.servers.get('dn1')!;
+    const direct = await datanode.connect();
+    onTestFinished(() => direct.end());
+    const reader = await session('begin isolation level repeatable read', 'lock t in share mode');
+    const [[own]] = (
+      await direct.query<[number]>({
+        rowMode: 'array',
+        text: `select min(id) from generate_series(1, 20) id join pg_dist_placement
+          on shardid = get_shard_id_for_distribution_column('t', id) join pg_dist_local_group using (groupid)`,
+      })
+    ).rows as [[number]];
+    await direct.query(`begin; update t set n = 7 where id = ${own}`);
+    const sum = value(reader, SUM);
+    await datanode.until(waitingFor('t'), '1');
+    await direct.query('commit');
+    expect(await sum).toBe(7);
+    const later = direct.query(`update t set n = 8 where id = ${own}`);
+    await datanode.until(waitingFor('t'), '1');
+    await reader.query('update r set n = 1; commit');
+    await later;
+
+    await reader.query('begin isolation level repeatable read; lock t');
+    await direct.query(`begin; update t set n = 9 where id = ${own}`);
+    expect(await failure(reader.query(SUM))).toBe('40001');
+    await reader.query('rollback; begin isolation level repeatable read');
+    const locking = failure(reader.query('lock t'));
+    await gtm.until("select count(*) from pg_locks where relation = 't'::regclass", '1');
+    await cancel(reader);
+    expect(await locking).toBe('57014');
+  });
+
+  it.each(
+    ways([
+      ['begin', "set local transaction_isolation = 'serializable'"],
+      ['begin read only', 'set transaction_read_only = off'],
+      ['begin isolation level repeatable read', "set transaction snapshot '00000003-1-1'"],
+      ['begin isolation level repeatable read', 'savepoint s', 'lock t'],
+    ]),
+  )('refuses what would escape the snapshots: %s', async (_, way) => {
+    const one = await session(...way.slice(0, -1));
+    expect(await failure(one.query(way.at(-1)!))).toBe('0A000');
+  });
+
+  /** Begins a long answer in a READ COMMITTED block, and returns a function that lets it end. */
+  async function readSlowly(): Promise<() => Promise<unknown>> {
     const locker = await session('begin', 'lock own');
     const reader = await session('begin', 'select now()');
-    const warnings: (string | undefined)[] = [];
-    reader.on('notice', ({ code }) => warnings.push(code));
-    const read = reader.query(`select (${SUM}), slowly()`);
+    const read = failure(reader.query(`select repeat('x', 100000), (select slowly()) from t`));
     await gtm.until(waitingFor('own'), '1');
-    const writer = await session(
-      'begin',
-      'update t set n = 1 where id = :a',
-      'update t set n = -1 where id = :a2',
-    );
+    return () => locker.query('rollback').then(() => read);
+  }
+  const tidyUp = (): Promise<void> => new CitusUpkeep().tidyUp(shards.primaries);
+
+  it.each([
+    'begin; update t set n = 1 where id = :a; update t set n = -1 where id = :a2; commit',
+    'with one as (update t set n = 1 where id = :a) update t set n = -1 where id = :a2',
+  ])('holds a commit back for a slow read, and then fails the read: %s', async (sql) => {
+    await tidyUp();
+    const finish = await readSlowly();
     const began = performance.now();
-    await writer.query('commit');
+    await session(sql);
     expect(performance.now() - began).toBeGreaterThan(900);
-    await locker.query('rollback');
-    await read;
-    expect(warnings).toEqual(['01000']);
+    await tidyUp();
+    expect(await gtm.value('select count(*) from pg_dist_transaction')).toBe('0');
+    expect(await finish()).toBe('72000');
+  });
+
+  it('lets a slow read succeed if no commit has gone on', async () => {
+    const finish = await readSlowly();
+    await tidyUp();
+    await gtm.value('vacuum pg_dist_transaction');
+    expect(await finish()).toBeUndefined();
+  });
+
+  it('waits for a long commit in a READ COMMITTED block, unless it is canceled', async () => {
+    const begin = ['begin', 'select now()'];
+    const [reader, impatient] = [await session(...begin), await session(...begin)];
+    const finish = await commitHalf();
+    const [sum, canceled] = [value(reader, SUM), failure(impatient.query(SUM))];
+    await gtm.until(WAITING, '1');
+    const now = await gtm.value('select now()::text');
+    await gtm.until(`${WAITING} and waitstart > '${now}'`, '1');
+    await cancel(impatient);
+    expect(await canceled).toBe('57014');
+    await finish();
+    expect(await sum).toBe(0);
   });
 
   const READ_A = 'select from t where id = :a';
@@ -291,8 +376,30 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
     await client.query('alter table r drop day');
   });
 
+  const stored = (code: string): string =>
+    `create or replace function f(k int default 1) returns void language plpgsql as $$ declare x int; begin ${code}; end $$`;
+  const calling = (code: string): string[] => [stored(code), 'select f()'];
+  const NULL_GROUPS = 'count(*) into x from t a left join t b on b.id = a.id and b.n = 1';
+
   it.each(
     ways([
+      calling('perform tableoid from t'),
+      calling("perform set_config('app.n', n::text, false) from t"),
+      calling('with gone as (delete from t returning id) select count(*) into x from t'),
+      calling(`select ${NULL_GROUPS} group by b.id`),
+      calling('delete from t where ctid = (select min(ctid) from t)'),
+      calling("execute 'alter table r add drawn float8 default random()'"),
+      [stored("perform set_config('app.n', k::text, false)"), 'select f(n) from t'],
+      [
+        `create or replace function oids() returns setof oid begin atomic select tableoid from t; end`,
+        'prepare p as select oids()',
+      ],
+      ['do $$ begin perform tableoid from r; end $$'],
+      ['select total(), tableoid from t'],
+      ['create table copied as select tableoid as a from t'],
+      ['create view oids as select id, tableoid as a from t', 'select a from oids where id = 1'],
+      ['create view places as select ctid as a from t', 'select from places group by a'],
+      ["create view sets as select set_config('app.n', n::text, false) from t", 'table sets'],
       ['select tableoid from t'],
       ['select x.tableoid from t x where id = 1'],
       ["select set_config('app.n', n::text, false) from t where id = 1"],
@@ -304,7 +411,24 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
     ]),
   )('refuses what Citus would get wrong: %s', async (_, way) => {
     const one = await session(...way.slice(0, -1));
-    expect(await failure(one.query(way.at(-1)!))).toBe('0A000');
+    await expect(one.query(way.at(-1)!)).rejects.toMatchObject({ code: '0A000', file: undefined });
+  });
+
+  it.each([
+    'with gone as (delete from t where id = k returning id) select count(*) into x from t where id = k',
+    'with gone as (delete from own returning n) select count(*) into x from own',
+    `select ${NULL_GROUPS} where a.id = k + 1 group by b.id`,
+    "select n into x from t where id = k; perform set_config('app.n', x::text, false)",
+    'perform tableoid from own',
+  ])('runs a function that Citus gets right: %s', async (code) => {
+    const one = await session(stored(code));
+    expect(await failure(one.query('select f()'))).toBeUndefined();
+  });
+
+  it('logs a sequence that a function creates', async () => {
+    await session(...calling("execute format('create unlogged table %I (a serial)', 'made')"));
+    const sql = "select relpersistence from pg_class where relname = 'made_a_seq'";
+    expect(await gtm.value(sql)).toBe('p');
   });
 
   it('accepts tableoid of a table on the gtm, and a setting from a replicated table', async () => {

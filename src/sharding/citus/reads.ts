@@ -1,10 +1,10 @@
 /** Finds the statements that can get consistent snapshots without the risk of a serialization failure. Pure. */
 import type { Traits } from '../../router/sql/traits.ts';
-import { withoutComments } from '../../wire/sql-scanner.ts';
 import { callsIn, type Routines } from '../catalog/routines.ts';
 import type { Analysis } from '../plan/analysis.ts';
 import { CHANGES } from '../plan/inspect.ts';
 import { kindOf, tryParse, walk } from '../plan/tree.ts';
+import { codeBehind, type Names } from './stored-code.ts';
 
 const QUERIES = /^(?:Select|Copy|DeclareCursor|CreateTableAs|RefreshMatView)Stmt$/;
 /** The words of code that may change or lock rows. */
@@ -13,17 +13,20 @@ const WRITES =
 /** Functions that write, or after whose wait a function has to see the latest rows. */
 const NEEDS_LATEST =
   /advisory|^lo_|^lowrite$|^(?:citus|master|run_command)_|distribute|_shard|^create_reference_table$/;
+/** Code that sleeps may be waiting for a new row. */
+const SLEEPS = /\bpg_sleep/i;
+const LOCKS_ROWS = /\bFOR (?:NO KEY UPDATE|UPDATE|KEY SHARE|SHARE) OF\b/;
 
 const known = new WeakMap<Analysis, boolean>();
 
 /** Whether a statement may read several shards, and neither changes nor locks rows. */
-export function readsShards(text: string, analysis: Analysis, routines: Routines): boolean {
+export function readsShards(text: string, analysis: Analysis, tables: Names): boolean {
   let found = known.get(analysis);
-  if (found === undefined) known.set(analysis, (found = search(text, analysis, routines)));
+  if (found === undefined) known.set(analysis, (found = search(text, analysis, tables)));
   return found;
 }
 
-function search(text: string, analysis: Analysis, routines: Routines): boolean {
+function search(text: string, analysis: Analysis, tables: Names): boolean {
   if (analysis.kind === 'routed' && analysis.pins.length === 0) return false;
   if (analysis.kind === 'gtm' && !/refresh/i.test(text)) return false;
   const statement = tryParse(text);
@@ -35,14 +38,16 @@ function search(text: string, analysis: Analysis, routines: Routines): boolean {
     writes ||= CHANGES.has(kind) || 'lockingClause' in fields || fields['is_from'] === true;
   });
   if (writes || analysis.kind === 'gtm') return false;
-  const functions = routines.reachedFrom(callsIn(text));
-  const code = routines.codeOf(functions);
+  const { routines } = tables;
+  const { bodies, views } = codeBehind(text, tables);
+  const all = [text, ...bodies, ...views];
   const isBuiltIn = (name: string): boolean =>
     routines.named(name).length === 0 && routines.isVolatile(name);
   return (
-    !WRITES.test(withoutComments(code)) &&
-    !functions.some((name) => NEEDS_LATEST.test(name) && isBuiltIn(name)) &&
-    (routines.namesTables(text) || routines.namesTables(code))
+    !bodies.some((body) => WRITES.test(body) || SLEEPS.test(body)) &&
+    !views.some((query) => LOCKS_ROWS.test(query)) &&
+    !all.flatMap(callsIn).some((name) => NEEDS_LATEST.test(name) && isBuiltIn(name)) &&
+    all.some((code) => routines.namesTables(code))
   );
 }
 

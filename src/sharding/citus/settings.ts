@@ -30,7 +30,7 @@ export const SHAPING_VALUES = [
 const PASSED_ON = new RegExp(
   String.raw`^(?:TimeZone|${SHAPING_VALUES.join('|')})$|^(?!citus\.|pgorbit\.).*\.`,
 );
-const PROPAGATE = 'set local citus.propagate_set_commands';
+export const PROPAGATE = 'set local citus.propagate_set_commands';
 
 export const hasSettingsToPassOn = ({ settings }: SessionState): boolean =>
   Object.keys(settings).some((name) => PASSED_ON.test(name));

@@ -10,6 +10,7 @@ import { GTM, onAll } from '../nodes.ts';
 import { hasLostNode } from './errors.ts';
 import type { Gate, GateOptions } from './gate.ts';
 import { Hold } from './hold.ts';
+import { lockingEverywhere, type TableLock } from './locks.ts';
 
 /**
  * Makes Citus begin the transaction on every node, which takes the snapshots. Any further
@@ -32,8 +33,8 @@ const isLasting = (error: unknown): boolean =>
 
 /** What a transaction does on the gtm so that its snapshots are newer than its locks on tables. */
 export interface Locking {
-  /** Takes locks, but no snapshot. */
-  before?: (gtm: Backend) => Promise<unknown>;
+  /** The locks that it has on the gtm, and still needs on the datanodes. */
+  held?: readonly TableLock[];
   /** Takes locks and the gtm's snapshot. It does not get to wait while commits are held back. */
   within?: (gtm: Backend) => Promise<unknown>;
 }
@@ -61,7 +62,7 @@ export class Snapshots {
   async take(
     transaction: Transaction,
     nodes: readonly string[],
-    { before, within }: Locking,
+    { held = [], within }: Locking,
   ): Promise<void> {
     const { isolated, isEmpty, state, connections } = transaction;
     // A deferrable transaction could wait for its snapshot while the commits are held back.
@@ -71,12 +72,14 @@ export class Snapshots {
     for (let end = 0; ; await transaction.pause(RETRY_MS)) {
       await connections.interrupts.during(this.#gate.pass(nodes));
       const { backend } = await transaction.on(GTM);
-      await before?.(backend);
+      const limit = Number(state.settings['lock_timeout'] ?? 0);
       let hasBegun = false;
       const begin = (): Promise<unknown> => {
         hasBegun = true;
-        if (within === undefined) return backend.run(BEGIN_EVERYWHERE);
-        const limit = Number(state.settings['lock_timeout'] ?? 0);
+        if (within === undefined)
+          return onAll(
+            [...lockingEverywhere(held, limit), BEGIN_EVERYWHERE].map((sql) => backend.run(sql)),
+          );
         return onAll([
           backend.run('set local lock_timeout = 1'),
           within(backend),
@@ -93,7 +96,8 @@ export class Snapshots {
       if (outcome.status === 'fulfilled') return;
       const error = outcome.reason as Error;
       if (isEmpty) await transaction.restart();
-      if (outcome !== round && isLasting(error)) {
+      const isOvertaken = held.length > 0 && (error as UpstreamError).state === LOCK_NOT_AVAILABLE;
+      if (outcome !== round && isLasting(error) && !isOvertaken) {
         // An error of the session itself, such as a role that cannot log in, would happen again.
         if (within === undefined || (error as UpstreamError).state !== LOCK_NOT_AVAILABLE)
           throw error;

@@ -83,7 +83,7 @@ export class CitusUpkeep {
         async (sql) => (await registeredIn(sql)).length > datanodes.length,
       );
       if (!isComplete) this.#registered.delete(oid);
-      else for (const node of [gtm, ...datanodes]) await forget(node, name);
+      else for (const node of [gtm, ...datanodes]) await forget(node, name, node === gtm);
     }
   }
 }
@@ -156,11 +156,16 @@ async function runRecovery(sql: Sql): Promise<void> {
 const recover = ({ connect }: Primary, database: string): Promise<void> =>
   asOwner(connect(database), runRecovery);
 
+const COUNT_FORGOTTEN = `
+with former as (delete from pg_catalog.pgxc_forgotten returning records)
+insert into pg_catalog.pgxc_forgotten
+select coalesce(sum(records), 0) + pg_stat_get_xact_tuples_deleted('pg_dist_transaction'::regclass) from former`;
+
 /**
  * Deletes the records of finished transactions. A former primary may lack a transaction that is still
  * prepared on its successor, so all nodes that Citus asks have to be primaries, before and afterwards.
  */
-function forget({ connect }: Primary, database: string): Promise<void> {
+function forget({ connect }: Primary, database: string, isGtm: boolean): Promise<void> {
   return asOwner(connect(database), async (sql) => {
     const areAllPrimaries = async (): Promise<boolean> =>
       (
@@ -173,6 +178,7 @@ function forget({ connect }: Primary, database: string): Promise<void> {
     const records = await sql.query('select from pg_catalog.pg_dist_transaction limit 1');
     if (records.length === 0 || !(await areAllPrimaries())) return;
     await runRecovery(sql);
+    if (isGtm) await sql.query(COUNT_FORGOTTEN);
     if (await areAllPrimaries()) await sql.query('commit');
   });
 }

@@ -1,28 +1,148 @@
 /** Refuses statements to which Citus 13 and 14 are known to give wrong answers without an error. */
-import type { IndexElem, Node, RangeVar, ResTarget, SelectStmt } from 'libpg-query';
+import type {
+  A_Expr,
+  ColumnRef,
+  FuncCall,
+  IndexElem,
+  Node,
+  RangeVar,
+  ResTarget,
+  SelectStmt,
+} from 'libpg-query';
 import { fullName, isReplicated } from '../catalog/tables.ts';
-import { definitionsOf } from '../plan/code-block.ts';
+import { valueOf, type Analysis } from '../plan/analysis.ts';
 import { computedColumns } from '../plan/definition-scope.ts';
 import { targetOf } from '../plan/plan.ts';
 import type { Context } from '../session/context.ts';
 import { functionsIn, inspect, type Scope } from '../plan/inspect.ts';
 import { GTM, notSupported } from '../nodes.ts';
 import { isUncorrelated } from '../plan/once.ts';
-import { isKey, levelOf, sourceOf } from '../plan/pins.ts';
+import { isKey, levelOf, pinsOf, sourceOf } from '../plan/pins.ts';
 import { SqlText } from '../plan/sql-text.ts';
 import { refuseSeenChanges } from '../plan/steps.ts';
-import { lastName, parseStatement, walk, type Uses } from '../plan/tree.ts';
+import { checkSystemColumns } from '../plan/system-columns.ts';
+import {
+  kindOf,
+  lastName,
+  nameOf,
+  parseStatement,
+  tryParse,
+  usesIn,
+  walk,
+  type Uses,
+} from '../plan/tree.ts';
+import { codeBehind, statementsIn } from './stored-code.ts';
 
-/** A statement without these keywords is not affected, and need not be parsed. */
-const SUSPECT = /\b(?:with|left|right|full)\b/i;
 const SETS = /\b(?:set_config|set_limit)\b/i;
+/** A statement without these words is not affected by itself, and need not be parsed. */
+const SUSPECT =
+  /\b(?:with|left|right|full|ctid|tableoid|[xc]m(?:in|ax)|set_config|set_limit|unique|alter|do|unlogged)\b/i;
+/** The statements that run queries or code, now or later, apart from the other kinds of DDL. */
+const RUNS =
+  /^(?:Select|Insert|Update|Delete|Merge|Copy|Explain|DeclareCursor|Prepare|CreateTableAs|Call|Do)Stmt$/;
 
-/** @param text a statement on several shards. @throws ClientError 0A000 */
-export function refuseWrongAnswers(text: string, scope: Scope): void {
-  if (!SUSPECT.test(text)) return;
-  const statement = parseStatement(text);
-  refuseSeenChanges(new SqlText(text), statement, scope);
-  searchNullGroups(statement, scope);
+/** A statement that may change definitions, and the text that says how. */
+interface Definition {
+  text: string;
+  statement: Node;
+}
+
+/** Literals do not matter for these checks, so all statements with one analysis have one result. */
+const accepted = new WeakMap<Analysis, readonly Definition[]>();
+
+/**
+ * Checks a statement, and the views, functions and triggers that it may run.
+ * @returns the DDL among all that, which has to be checked whenever it runs
+ * @throws ClientError 0A000
+ */
+export function refuseWrongAnswers(
+  text: string,
+  analysis: Analysis,
+  { tables, path }: Scope,
+): readonly Definition[] {
+  let found = accepted.get(analysis);
+  if (found === undefined)
+    accepted.set(analysis, (found = search(text, analysis, { tables, path, isForCitus: true })));
+  return found;
+}
+
+function search(text: string, { kind }: Analysis, scope: Scope): Definition[] {
+  if (kind === 'cluster') return [];
+  const { bodies, views } = codeBehind(text, scope.tables);
+  const hasSubquery = kind !== 'routed' && /\b(?:from|table)\b|^\s*merge/i.test(text);
+  if (bodies.length + views.length === 0 && !hasSubquery && !SUSPECT.test(text)) return [];
+  const statement = tryParse(text);
+  if (statement == null) return [];
+  if (!RUNS.test(kindOf(statement))) return [{ text, statement }];
+  if (kind === 'routed')
+    for (const one of [statement, ...viewsIn(statement, scope)]) refuseTableOids(one, scope);
+  else checkQuery(text, statement, scope);
+  const definitions: Definition[] = [];
+  for (const one of ('DoStmt' in statement ? [text, ...bodies] : bodies).flatMap(statementsIn)) {
+    const tree = parseStatement(one);
+    if (RUNS.test(kindOf(tree))) checkQuery(one, tree, scope);
+    else definitions.push({ text: one, statement: tree });
+  }
+  // Dynamic SQL shows only by its words.
+  const unlogging = [text, ...bodies].find((code) => /\bunlogged\b/i.test(code));
+  return unlogging === undefined ? definitions : [...definitions, { text: unlogging, statement }];
+}
+
+function checkQuery(text: string, statement: Node, scope: Scope): void {
+  const query = 'PrepareStmt' in statement ? statement.PrepareStmt.query! : statement;
+  if ([...inspect(query, scope).relations.values()].every(({ kind }) => kind === 'local')) return;
+  const views = viewsIn(query, scope);
+  for (const one of [query, ...views]) {
+    refuseTableOids(one, scope);
+    refuseSettings(one, scope);
+  }
+  if (isForKeys(query, scope)) return;
+  refuseSeenChanges(new SqlText(text), query, scope);
+  for (const one of [query, ...views]) searchNullGroups(one, scope);
+  checkSystemColumns(text, query, scope);
+  refuseRandomCopies(query, scope);
+}
+
+/** Returns the queries of the views that a statement reads, directly or not. */
+const viewsIn = (statement: Node, scope: Scope): Node[] =>
+  [...inspect(statement, scope).relations.values()].flatMap(({ definition }) => {
+    const query = definition === null ? null : parseStatement(definition);
+    return query === null ? [] : [query, ...viewsIn(query, scope)];
+  });
+
+/** Returns a test of whether an expression may use a column of the statement, and not only variables. */
+function columnTest(statement: Node, { tables, path }: Scope): (expression: unknown) => boolean {
+  const names = new Set<unknown>();
+  for (const [{ relname }, { columns }] of usesIn(statement, tables, path).relations)
+    for (const name of [relname, ...columns.map((one) => one.name)]) names.add(name);
+  walk([statement], (kind, fields) => {
+    for (const name of [fields['aliasname'], fields['ctename']]) names.add(name);
+    if (kind === 'ResTarget') names.add(fields['name']);
+  });
+  return (expression) => {
+    let found = false;
+    walk([expression], (kind, fields) => {
+      found ||= kind === 'SubLink';
+      if (kind === 'ColumnRef') found ||= names.has(nameOf((fields as ColumnRef).fields![0]));
+    });
+    return found;
+  };
+}
+
+/** Whether a statement selects each distributed table by its key, so that Citus does not take it apart. */
+function isForKeys(statement: Node, scope: Scope): boolean {
+  const usesColumns = columnTest(statement, scope);
+  const copy = structuredClone(statement);
+  walk([copy], (kind, fields) => {
+    if (kind === 'A_Expr' && (fields as A_Expr).kind === 'AEXPR_OP')
+      for (const side of ['lexpr', 'rexpr'])
+        if (side in fields && !usesColumns(fields[side]))
+          fields[side] = { ParamRef: { number: 1 } };
+  });
+  const { relations, functions } = inspect(copy, scope);
+  if (scope.tables.routines.needGtm(functions)) return false;
+  const spread = [...relations.values()].filter((one) => !isReplicated(one));
+  return pinsOf(copy, relations, valueOf)?.length === spread.length;
 }
 
 function searchNullGroups(statement: Node, scope: Scope): void {
@@ -32,19 +152,8 @@ function searchNullGroups(statement: Node, scope: Scope): void {
   });
 }
 
-/** Like refuseWrongAnswers(), for the views that a statement reads. Literals do not matter here. */
-export function refuseWrongViews(text: string, scope: Scope): void {
-  for (const { definition } of inspect(parseStatement(text), scope).relations.values()) {
-    if (definition == null) continue;
-    searchNullGroups(parseStatement(definition), scope);
-    refuseWrongViews(definition, scope);
-  }
-}
-
 /** @throws ClientError 0A000 if the statement would get the OID of a shard, which means nothing elsewhere */
-export function refuseTableOids(text: string, scope: Scope): void {
-  if (!/tableoid/i.test(text)) return;
-  const statement = parseStatement(text);
+function refuseTableOids(statement: Node, scope: Scope): void {
   const relations = [...inspect(statement, scope).relations];
   walk([statement], (kind, { fields }) => {
     if (kind !== 'ColumnRef' || lastName(fields as Node[]) !== 'tableoid') return;
@@ -59,13 +168,27 @@ export function refuseTableOids(text: string, scope: Scope): void {
   });
 }
 
-/** @throws ClientError 0A000 if Citus may change a setting on a datanode instead of the gtm */
+/** For a statement that could have gone directly to a datanode, where it may change settings. */
 export function refuseSettingsOnShards(text: string, scope: Scope): void {
-  if (!SETS.test(text)) return;
-  const statement = parseStatement(text);
-  const name = functionsIn(statement, scope.tables).find((one) => SETS.test(one));
+  if (SETS.test(text)) refuseSettings(parseStatement(text), scope);
+}
+
+/**
+ * A user's function counts if it gets a column. Others only keep a result in a setting, as a rule.
+ * @throws ClientError 0A000 if Citus may change a setting on a datanode instead of the gtm
+ */
+function refuseSettings(statement: Node, scope: Scope): void {
+  const called = functionsIn(statement, scope.tables);
+  const usesColumns = columnTest(statement, scope);
+  walk([statement], (kind, fields) => {
+    const { funcname, args } = fields as FuncCall;
+    if (kind === 'FuncCall' && usesColumns(args))
+      called.push(...scope.tables.routines.reachedFrom([lastName(funcname)]));
+  });
+  const name = called.find((one) => SETS.test(one));
+  if (name === undefined) return;
   const relations = [...inspect(statement, scope).relations.values()];
-  if (name !== undefined && relations.some((one) => one.kind !== 'local' && !isReplicated(one)))
+  if (relations.some((one) => one.kind !== 'local' && !isReplicated(one)))
     throw notSupported(
       `Citus may execute ${name} on a datanode, where the session would not get the setting`,
       'Read the value first, and set it with a statement of its own.',
@@ -75,11 +198,10 @@ export function refuseSettingsOnShards(text: string, scope: Scope): void {
 /**
  * Citus has each shard execute a view or subquery of replicated tables, even if its result is random.
  * It computes a WITH query only once, and so one that needs all rows, as for LIMIT.
- * @param text a statement on several shards. @throws ClientError 0A000
+ * @throws ClientError 0A000
  */
-export function refuseRandomCopies(text: string, scope: Scope): void {
+function refuseRandomCopies(statement: Node, scope: Scope): void {
   const { routines } = scope.tables;
-  const statement = parseStatement(text);
   if (!routines.areRandom(inspect(statement, scope).functions)) return;
   /** Returns whether the parts of the query have to be checked, too. */
   const check = (query: unknown): boolean => {
@@ -101,7 +223,7 @@ export function refuseRandomCopies(text: string, scope: Scope): void {
     [...inspect(query, scope).relations.values()].some(
       (one) => one.kind !== 'local' && !isReplicated(one),
     );
-  const search = (tree: Node): void => {
+  const descend = (tree: Node): void => {
     const { relations } = inspect(tree, scope);
     walk([tree], (kind, fields) => {
       if (kind === 'CommonTableExpr') return isOnShards(fields['ctequery']);
@@ -109,11 +231,11 @@ export function refuseRandomCopies(text: string, scope: Scope): void {
       if (kind === 'SubLink' || kind === 'RangeSubselect')
         return check(fields['subselect'] ?? fields['subquery']);
       const view = relations.get(fields)?.definition;
-      if (view != null && check(parseStatement(view))) search(parseStatement(view));
+      if (view != null && check(parseStatement(view))) descend(parseStatement(view));
       return true;
     });
   };
-  if (isOnShards(statement)) search(statement);
+  if (isOnShards(statement)) descend(statement);
 }
 
 function needsAllRows(select: SelectStmt): boolean {
@@ -170,14 +292,8 @@ function refuseNullGroups(select: SelectStmt, relations: Uses['relations']): voi
  * replicated table would differ.
  * @throws ClientError 0A000
  */
-export async function refuseWrongDefinitions(text: string, context: Context): Promise<void> {
-  if (!/\b(?:unique|alter)\b/i.test(text)) return;
-  const statement = parseStatement(text);
-  for (const one of 'DoStmt' in statement ? definitionsOf(statement.DoStmt) : [statement])
-    await refuseWrongDefinition(one, context);
-}
-
-async function refuseWrongDefinition(statement: Node, context: Context): Promise<void> {
+export async function refuseWrongDefinition(statement: Node, context: Context): Promise<void> {
+  if (!('IndexStmt' in statement) && !('AlterTableStmt' in statement)) return;
   const scope = context.analyst();
   const table = targetOf(statement, scope);
   if (table === null) return;

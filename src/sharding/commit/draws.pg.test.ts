@@ -17,6 +17,7 @@ const WAYS = [
   ['begin', `select ${NEXT}`],
   [`select ${NEXT} + 0`],
   ['insert into invoices (tenant) values (1)'],
+  ['set synchronous_commit = off', 'insert into invoices (tenant) values (1)'],
   [`insert into invoices values (1, ${NEXT})`],
   ['insert into invoices (tenant) select 1 from generate_series(1, 2)'],
   ['begin', 'insert into invoices (tenant) values (1) returning number'],
@@ -223,6 +224,27 @@ describeEngines(suiteVersions(18), (engine, version) => {
     await answer;
     expect(await value(client, count)).toBe(2);
   });
+
+  it.runIf(engine === 'citus')(
+    'goes on waiting for the quorum if a commit is canceled on the gtm (only with Citus)',
+    async () => {
+      const client = await session();
+      await client.query("set client_min_messages = 'error'");
+      const regain = await loseQuorum();
+      let isAnswered = false;
+      const answer = client
+        .query('insert into invoices (tenant) values (2), (3)')
+        .then(() => (isAnswered = true));
+      await gtm.until(WAITING, '1');
+      const now = await gtm.value(
+        "select now()::text, pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'",
+      );
+      await gtm.until(`${WAITING} and xact_start > '${now}'`, '1');
+      expect(isAnswered).toBe(false);
+      await regain();
+      await answer;
+    },
+  );
 
   if (engine === 'citus') return;
 

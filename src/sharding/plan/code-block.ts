@@ -41,9 +41,6 @@ function definitionsIn(sql: SqlText): Definition[] {
   return found;
 }
 
-export const definitionsOf = (block: DoStmt): Node[] =>
-  definitionsIn(codeOf(block)).map(({ tree }) => tree);
-
 /** Returns the statements of such a block if it has nothing but DDL, so that they can run one by one. */
 export function plainStatementsOf(block: DoStmt): string[] | null {
   const sql = codeOf(block);

@@ -30,6 +30,8 @@ import {
 export interface Scope {
   readonly tables: Tables;
   readonly path: SearchPath;
+  /** Whether to accept what only the default engine can't execute. */
+  readonly isForCitus?: boolean;
 }
 
 export interface Inspection extends Uses {
@@ -69,7 +71,7 @@ const OID_TYPES = /^reg(?:class|type|role|namespace|proc|procedure)$/;
  * @throws ClientError if the statement is not supported
  */
 export function inspect(tree: unknown, scope: Scope, views: readonly string[] = []): Inspection {
-  const { tables, path } = scope;
+  const { tables, path, isForCitus = false } = scope;
   const uses = usesIn(tree, tables, path);
   const relations = new Map(uses.relations);
   const unknown = [...uses.unknown];
@@ -77,7 +79,7 @@ export function inspect(tree: unknown, scope: Scope, views: readonly string[] = 
   let runsCode = tables.hasImplicitCode;
   for (const [node, relation] of relations) {
     if (relation.isUnread) throw new Unread('pg_class', relation);
-    checkPolicies(relation, scope);
+    if (!isForCitus) checkPolicies(relation, scope);
     runsCode ||= relation.hasRowSecurity && relation.callsCode;
     if (relation.kind !== 'view') continue;
     const id = `${relation.schema}.${relation.name}`;
@@ -103,6 +105,7 @@ export function inspect(tree: unknown, scope: Scope, views: readonly string[] = 
     const target = isChange ? relations.get(fields['relation'] as RangeVar) : undefined;
     if (target === undefined) return;
     targets.push(target);
+    if (isForCitus) return;
     checkTarget(target, tables);
     runsCode ||= tables.changedWith(target).some(({ callsCode }) => callsCode);
     functions.push(...checkAssignments(fields, target));
@@ -114,9 +117,10 @@ export function inspect(tree: unknown, scope: Scope, views: readonly string[] = 
       !locksRows(tree as Node)
     )
       relations.set(node, onOneCopy(relation));
-  tables.routines.check(functions);
+  if (!isForCitus) tables.routines.check(functions);
   runsCode ||= called.length > 0;
   if (
+    !isForCitus &&
     runsCode &&
     usesTemporary(tree, [...called, ...functions], [...relations.values()], targets, scope)
   )

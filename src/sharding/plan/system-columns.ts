@@ -30,7 +30,7 @@ import {
 } from './tree.ts';
 
 export const SYSTEM_COLUMNS = new Set(['ctid', 'tableoid', 'xmin', 'xmax', 'cmin', 'cmax']);
-export const SYSTEM_COLUMN_NAME = new RegExp(
+const SYSTEM_COLUMN_NAME = new RegExp(
   String.raw`\b(?:${[...SYSTEM_COLUMNS].join('|')})\b`,
   'i',
 );
@@ -213,8 +213,9 @@ const renamed = (
         },
   );
 
+/** Each shard of Citus is a table of its own, and so counts as a node. */
 const hasSeveralNodes = ({ kind, distribution }: Relation): boolean =>
-  kind === 'view' || (distribution?.nodes.length ?? 0) > 1;
+  kind === 'view' || ((distribution?.shards ?? distribution?.nodes)?.length ?? 0) > 1;
 
 function mentions(text: string, scope: Scope, tree = parseStatement(text)): boolean {
   const used = [...usesIn(tree, scope.tables, scope.path).relations.values()];

@@ -46,6 +46,8 @@ export interface Context {
    * them. Returns false if the client does not keep up.
    */
   write(bytes: Buffer): boolean;
+  /** Sends the end of the answer to a statement that is going to fail after all. */
+  writeUncompleted(end: Buffer): void;
   /** Sends a notice of the coordinator's own, unless client_min_messages hides it. */
   notice(fields: Pick<ServerError, 'message' | 'detail' | 'hint'> & { code?: string }): void;
   /** Executes a statement that returns no rows, as if the client had sent it. */

@@ -177,6 +177,7 @@ export class Session implements ClientSession, Waiting {
         return this.#client.next();
       },
       write: owner.write,
+      writeUncompleted: (end) => this.#client.writeUncompleted(end),
       notice: (fields) => {
         if (view.showsNotices)
           owner.write(noticeResponse({ severity: 'NOTICE', code: '00000', ...fields }));
