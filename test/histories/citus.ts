@@ -4,7 +4,7 @@ import type { Finding } from './history.ts';
 
 export const LEFT_OUT = [
   'the triggers, and the clean-ups and queues that join or lock across shards: Citus refuses them',
-  'READ COMMITTED: with consistent reads a transaction has one snapshot, and may fail with 40001',
+  'READ COMMITTED in every third workload, whose pgorbit.consistent_reads = on may cause 40001',
   'deadlocks on replicated tables: Citus locks such a table as a whole',
   `"${OUT_OF_ORDER}" for distributed tables: a query may see only the later of two commits`,
 ];
@@ -12,6 +12,10 @@ export const LEFT_OUT = [
 export const isRefused = (workload: string): boolean =>
   /_clean_up$|^distributed_queue$/.test(workload);
 
-export const isDocumented = (workload: string, { check }: Finding): boolean =>
-  check === 'unexpected 40001' ||
+export const isDocumented = (
+  workload: string,
+  { check }: Finding,
+  isRepeatable: boolean,
+): boolean =>
+  (isRepeatable && check === 'unexpected 40001') ||
   check === (workload.startsWith('distributed') ? OUT_OF_ORDER : 'unexpected 40P01');

@@ -61,10 +61,15 @@ export interface Round {
 
 export async function* rounds(stage: Stage, options: Options): AsyncGenerator<Round> {
   const random = seeded(options.seed);
-  const connect = (i: number): Connection => new Connection(stage.uris[i % stage.uris.length]!);
-  const connections = Array.from({ length: SESSIONS * TOGETHER }, (_, i) => connect(i));
-  const admin = connect(0);
   const isCitus = stage.engine === 'citus';
+  const connect = (i: number, isRepeatable = false): Connection =>
+    new Connection(stage.uris[i % stage.uris.length]!, isRepeatable);
+  /** With Citus, one of the workloads of each round does not run with the default. */
+  const isRepeatable = (place: number): boolean => isCitus && place === TOGETHER - 1;
+  const connections = Array.from({ length: SESSIONS * TOGETHER }, (_, i) =>
+    connect(i, isRepeatable(Math.floor(i / SESSIONS))),
+  );
+  const admin = connect(0);
   const waiting: Workload[] = [];
   try {
     await createTables(
@@ -88,14 +93,13 @@ export async function* rounds(stage: Stage, options: Options): AsyncGenerator<Ro
       const plays = chosen.map((workload, i) => {
         const own = connections.slice(i * SESSIONS, (i + 1) * SESSIONS);
         const history: Operation[] = [];
-        const sessions = [...own, connect(random(2))].map(
+        const sessions = [...own, connect(random(2), isRepeatable(i))].map(
           (connection, number) =>
             new Session({
               number,
               connection,
               history,
               random: seeded(random(2 ** 30)),
-              isRepeatable: isCitus,
             }),
         );
         return { workload, history, advanced: play(workload, sessions, options, counted) };
@@ -114,13 +118,13 @@ export async function* rounds(stage: Stage, options: Options): AsyncGenerator<Ro
       if (kill !== null) await settle(admin);
 
       const results: Round['results'] = [];
-      for (const { workload, history, advanced } of plays) {
+      for (const [i, { workload, history, advanced }] of plays.entries()) {
         const findings = [
           ...checkErrors(history, kill === null ? [] : AFTER_KILL),
           ...findingIf(!(await advanced), 'no progress', `in ${history.length} operations`),
           ...(await workload.check(history, admin)),
           ...(stage.engine === 'plain' ? [] : await compareCopies(admin, workload.tables)),
-        ].filter((finding) => !(isCitus && isDocumented(workload.name, finding)));
+        ].filter((finding) => !(isCitus && isDocumented(workload.name, finding, isRepeatable(i))));
         results.push({ workload: workload.name, history, findings });
       }
       yield { kill, results, endsPass: waiting.length === 0 };

@@ -19,9 +19,12 @@ export class Connection {
   losses = 0;
   readonly #uri: string;
   #client: Client | null = null;
+  /** Whether it sets pgorbit.consistent_reads, with which Citus runs all transactions at REPEATABLE READ. */
+  readonly isRepeatable: boolean;
 
-  constructor(uri: string) {
+  constructor(uri: string, isRepeatable = false) {
     this.#uri = uri;
+    this.isRepeatable = isRepeatable;
   }
 
   /** With `values`, the statement is prepared. */
@@ -48,8 +51,7 @@ export class Connection {
   async #open(): Promise<Client> {
     const client = new Client({
       connectionString: this.#uri,
-      // The default engine and a plain server ignore this setting.
-      options: '-c pgorbit.consistent_reads=on',
+      ...(this.isRepeatable && { options: '-c pgorbit.consistent_reads=on' }),
       query_timeout: ANSWER_MS,
       connectionTimeoutMillis: ANSWER_MS,
     });
@@ -79,20 +81,15 @@ export class Session<Facts> {
   /** It is shared by the sessions of a workload. */
   readonly history: (Operation & Facts)[];
   readonly random: (limit: number) => number;
-  /** Whether all its transactions run at REPEATABLE READ, even if they do not ask for that. */
-  readonly isRepeatable: boolean;
   /** In a transaction that has one snapshot: the time of its first statement, once that has run. */
   snapshot: Span | null = null;
   #takesSnapshot = false;
 
-  constructor(
-    parts: Pick<Session<Facts>, 'number' | 'connection' | 'history' | 'random' | 'isRepeatable'>,
-  ) {
+  constructor(parts: Pick<Session<Facts>, 'number' | 'connection' | 'history' | 'random'>) {
     this.number = parts.number;
     this.connection = parts.connection;
     this.history = parts.history;
     this.random = parts.random;
-    this.isRepeatable = parts.isRepeatable;
   }
 
   pick<T>(choices: readonly T[]): T {
@@ -146,7 +143,7 @@ export class Session<Facts> {
   transaction(plan: Plan<Facts>, body: Body<Facts>, level?: Level): Promise<void> {
     return this.statement(plan, async (operation) => {
       operation.outcome = 'failed';
-      this.#takesSnapshot = level !== undefined || this.isRepeatable;
+      this.#takesSnapshot = level !== undefined || this.connection.isRepeatable;
       await this.connection.rows(level ? `begin isolation level ${level}` : 'begin');
       await body(operation);
       const commits = this.random(8) > 0;
