@@ -144,9 +144,8 @@ class CitusExecutor extends Executor {
 
   override run(request: Request): Promise<Buffer> {
     const { transaction } = this.context;
-    const lacksSnapshots =
-      (transaction.awaitsSnapshot && this.#wantsSnapshots) || this.#isToBeRaised;
-    return lacksSnapshots && firstWord(request) === 'lock'
+    if (this.#isToBeRaised && mayPrecedeLock(request)) return this.#raise(request);
+    return transaction.awaitsSnapshot && this.#wantsSnapshots && firstWord(request) === 'lock'
       ? this.#lockFirst(request)
       : super.run(request);
   }
@@ -158,11 +157,18 @@ class CitusExecutor extends Executor {
     );
   }
 
+  /** Raises the transaction without taking its snapshots yet. */
+  async #raise(request: Request): Promise<Buffer> {
+    const { transaction } = this.context;
+    if (!transaction.isolated) await transaction.setModes('isolation level repeatable read');
+    await this.#join(null);
+    return this.run(request);
+  }
+
   /** Executes LOCK before the snapshots. It bypasses the analysis, which may need a query on the gtm. */
   async #lockFirst(request: Request): Promise<Buffer> {
     const { transaction, database } = this.context;
     const { datanodes } = database.tables;
-    if (!transaction.isolated) await transaction.setModes('isolation level repeatable read');
     await this.#join(null);
     const [end, held] = await lockOnGtm(transaction, this.#gate, () =>
       this.forward(GTM, request, true),
@@ -539,6 +545,12 @@ const lockingFor =
 
 const firstWord = ({ text }: Pick<Request, 'text'>): string =>
   new SqlText(text.slice(0, PARSED_BYTES)).word(0);
+
+/** Whether a statement needs the gtm, but no snapshot. */
+function mayPrecedeLock({ text }: Request): boolean {
+  const sql = new SqlText(text.slice(0, PARSED_BYTES));
+  return /^(?:lock|set|savepoint)$/.test(sql.word(0)) && sql.word(1) !== 'transaction';
+}
 
 const traitsIn = (text: string): Traits => traitsOf(text.length > PARSED_BYTES ? null : text);
 

@@ -158,6 +158,7 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
       ['begin isolation level repeatable read', 'lock r', 'lock t'],
       ['begin isolation level serializable', "set local app.a = 'b'", 'lock own', 'lock total'],
       ['set pgorbit.consistent_reads = on', 'begin', 'lock r', 'lock t in share mode'],
+      ['set pgorbit.consistent_reads = on', 'begin', 'set local lock_timeout = 0', 'lock t'],
     ]),
   )('takes the snapshots after all locks: %s', async (_, way) => {
     const reader = await session(...way.slice(0, -1));

@@ -30,10 +30,7 @@ import {
 } from './tree.ts';
 
 export const SYSTEM_COLUMNS = new Set(['ctid', 'tableoid', 'xmin', 'xmax', 'cmin', 'cmax']);
-const SYSTEM_COLUMN_NAME = new RegExp(
-  String.raw`\b(?:${[...SYSTEM_COLUMNS].join('|')})\b`,
-  'i',
-);
+const SYSTEM_COLUMN_NAME = new RegExp(String.raw`\b(?:${[...SYSTEM_COLUMNS].join('|')})\b`, 'i');
 const COMPARISON = /^(?:[<>]=?|=|<>|(?:NOT )?BETWEEN.*)$/;
 /** The invalid transaction ID, and the beginning of a page, where no row is. */
 const SAME_EVERYWHERE = /^(?:0|\(\d+, ?0\))$/;
