@@ -386,6 +386,8 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
     ways([
       calling('perform tableoid from t'),
       calling("perform set_config('app.n', n::text, false) from t"),
+      calling("perform set_config('app.n', max(n)::text, false) from t where id = k"),
+      calling("perform max(set_config('app.n', n::text, false)) from t"),
       calling('with gone as (delete from t returning id) select count(*) into x from t'),
       calling(`select ${NULL_GROUPS} group by b.id`),
       calling('delete from t where ctid = (select min(ctid) from t)'),

@@ -34,6 +34,7 @@ import {
 import { codeBehind, statementsIn } from './stored-code.ts';
 
 const SETS = /\b(?:set_config|set_limit)\b/i;
+const AGGREGATES = /^(?:count|sum|avg|min|max|\w+_agg)$/;
 /** A statement without these words is not affected by itself, and need not be parsed. */
 const SUSPECT =
   /\b(?:with|left|right|full|ctid|tableoid|[xc]m(?:in|ax)|set_config|set_limit|unique|alter|do|unlogged)\b/i;
@@ -186,7 +187,7 @@ function refuseSettings(statement: Node, scope: Scope): void {
       called.push(...scope.tables.routines.reachedFrom([lastName(funcname)]));
   });
   const name = called.find((one) => SETS.test(one));
-  if (name === undefined) return;
+  if (name === undefined || endsOnGtm(statement, scope)) return;
   const relations = [...inspect(statement, scope).relations.values()];
   if (relations.some((one) => one.kind !== 'local' && !isReplicated(one)))
     throw notSupported(
@@ -194,6 +195,31 @@ function refuseSettings(statement: Node, scope: Scope): void {
       'Read the value first, and set it with a statement of its own.',
     );
 }
+
+/** Whether a query only aggregates all shards of one table. The gtm computes what it does with the totals. */
+function endsOnGtm(statement: Node, scope: Scope): boolean {
+  if (!('SelectStmt' in statement)) return false;
+  const { targetList, whereClause, groupClause } = statement.SelectStmt;
+  const [table, other] = inspect(statement, scope).relations.values();
+  const { shards = [], column } = table?.distribution ?? {};
+  let [isPlain, aggregates] = [other === undefined && groupClause === undefined, false];
+  walk(statement.SelectStmt, (kind, fields) => {
+    isPlain &&= kind !== 'SelectStmt' && !('over' in fields);
+  });
+  walk([whereClause], (kind, { fields }) => {
+    isPlain &&= kind !== 'ColumnRef' || lastName(fields as Node[]) !== column;
+  });
+  walk(targetList, (kind, fields) => {
+    const isAggregate =
+      kind === 'FuncCall' && AGGREGATES.test(lastName((fields as FuncCall).funcname));
+    aggregates ||= isAggregate;
+    if (isAggregate) isPlain &&= !setsWithin(fields, scope);
+  });
+  return isPlain && aggregates && shards.length > 1 && !setsWithin(whereClause, scope);
+}
+
+const setsWithin = (tree: unknown, { tables }: Scope): boolean =>
+  tables.routines.reachedFrom(functionsIn(tree, tables)).some((name) => SETS.test(name));
 
 /**
  * Citus has each shard execute a view or subquery of replicated tables, even if its result is random.
@@ -244,9 +270,7 @@ function needsAllRows(select: SelectStmt): boolean {
   );
   walk(select.targetList, (kind, { funcname, over }) => {
     if (kind === 'FuncCall')
-      found ||=
-        over !== undefined ||
-        /^(?:count|sum|avg|min|max|\w+_agg)$/.test(lastName(funcname as Node[]));
+      found ||= over !== undefined || AGGREGATES.test(lastName(funcname as Node[]));
     return kind !== 'SubLink';
   });
   return found;
