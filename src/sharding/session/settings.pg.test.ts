@@ -129,7 +129,7 @@ describeEngines(suiteVersions(18), (engine, version) => {
   );
 
   it('shows no session what another one has set on the datanodes', async () => {
-    await shareConnection(`select ${engine === 'citus' ? 'lowered(id)' : 'set_limit(0.1)'} from t`);
+    await shareConnection(`select ${engine === 'citus' ? 'lowered(1)' : 'set_limit(0.1)'} from t`);
     expect(await similar()).toBe(0);
   });
 
