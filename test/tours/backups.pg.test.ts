@@ -146,6 +146,9 @@ step('`branch create --at` has the former row, at the address of `branch uri`', 
   const port = cluster.firstPort + 30;
   await cluster.must('branch', 'create', 'past', '--at', POINT, '--port', String(port));
   branch = targetsOf((await cluster.must<{ uri: string }>('branch', 'uri', 'past')).uri)[0]!;
+  expect((await cluster.cli('branch', 'uri', 'past', '--format', 'env')).stdout).toContain(
+    `PGPORT=${port}\n`,
+  );
   expect(await queryAt(branch, NOTE)).toEqual([{ note: 'right' }]);
   await queryAt(branch, 'delete from notes');
   expect(await ask(NOTE)).toBe('wrong');

@@ -1,7 +1,7 @@
 import { textOf } from '../../backup/restore/target.ts';
 import { targetForAgent } from '../../jobs/restore/choose.ts';
 import {
-  branchUri,
+  branchConnection,
   createBranch,
   listBranches,
   removeBranch,
@@ -12,6 +12,7 @@ import { requireName } from '../../manifest/names.ts';
 import { type BranchStatus, LONGEST_TTL_S } from '../../model/branch.ts';
 import type { Command, Define } from '../command.ts';
 import type { Context } from '../context.ts';
+import { FORMAT, printerOf } from '../print/connection.ts';
 import { renderTable } from '../print/table.ts';
 import { PRIVILEGED_PORTS } from '../../manifest/units.ts';
 import { PgorbitError } from '../../system/errors.ts';
@@ -29,6 +30,7 @@ interface Options {
   port?: number;
   user?: string;
   db?: string;
+  format?: string;
 }
 
 const TTL = ['--ttl <span>', 'remove it after this time from now, such as 90min or 2d'] as const;
@@ -138,17 +140,18 @@ function list(command: Command): void {
 function uri(command: Command): void {
   command
     .option('-U, --user <role>', 'the role (default: postgres)')
-    .option('-d, --db <name>', 'the database', 'postgres');
+    .option('-d, --db <name>', 'the database', 'postgres')
+    .option(...FORMAT);
   command.example('pgorbit branch uri try\npgorbit branch uri try --user app --db shop');
   command.run<Options>(async (context, [name], options) => {
     const { user, db: database = 'postgres' } = options;
-    const found = await branchUri(
+    const print = printerOf(context, options.format);
+    const found = await branchConnection(
       context,
       { ...which(name, options), ...(user !== undefined && { user }) },
       { database },
     );
-    context.out.text(`${found}\n`);
-    context.out.document({ uri: found });
+    print(found);
   });
 }
 

@@ -11,11 +11,11 @@ import {
 } from '../../control/observe/uri.ts';
 import { awaitRouterTls, offersTls } from '../../control/observe/offers-tls.ts';
 import { serverTls } from '../../engine/server-tls.ts';
-import { asEnv, asJdbc, asUri, asVariables, type Connection } from '../../model/connection.ts';
+import type { Connection } from '../../model/connection.ts';
 import type { GroupSpec } from '../../model/spec.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
 import type { Context } from '../context.ts';
-import { parseChoice } from '../quantities.ts';
+import { FORMAT, printerOf } from '../print/connection.ts';
 import { withClusterToRead } from '../../control/observe/host-view.ts';
 import { PgorbitError } from '../../system/errors.ts';
 
@@ -31,8 +31,6 @@ interface Options {
   allHosts?: boolean;
 }
 
-const FORMATS = { uri: asUri, env: asEnv, jdbc: asJdbc };
-
 export const define: Define = (command) => {
   command
     .option('-U, --user <role>', 'the role (default: the superuser)')
@@ -40,7 +38,7 @@ export const define: Define = (command) => {
       '-d, --db <name>',
       "the database (default: the role's only one in the manifest, or postgres)",
     )
-    .option('--format <form>', 'uri, env for a shell or a .env file, or jdbc (default: uri)')
+    .option(...FORMAT)
     .option(
       '--ca <file>',
       'have the client verify the server with this file, which is its copy of the output of `pgorbit ca`',
@@ -59,7 +57,7 @@ export const define: Define = (command) => {
   command.run<Options>(async (context, _operands, options) => {
     refuseBoth(options);
     const { user, ca } = options;
-    const format = parseChoice(options.format ?? 'uri', '--format', ['uri', 'env', 'jdbc']);
+    const print = printerOf(context, options.format);
     for (const [name, value] of Object.entries({ user, ca }))
       if (value === '') throw new PgorbitError('usage', `--${name} is empty`);
     const endpoint = options.endpoint ?? 'rw';
@@ -103,12 +101,7 @@ export const define: Define = (command) => {
           : memberConnection(answering(chosen.member), uriOptions);
       const isRouted = proxy != null;
       if (ca !== undefined) await requireTls(context, connection, spec, isRouted);
-      context.out.text(`${FORMATS[format](connection)}\n`);
-      context.out.document({
-        uri: asUri(connection),
-        ...(format === 'env' && { env: asVariables(connection) }),
-        ...(format === 'jdbc' && { jdbc: asJdbc(connection) }),
-      });
+      print(connection);
     });
   });
 };

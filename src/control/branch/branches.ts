@@ -1,11 +1,12 @@
 /** Creates, resets and removes branches, and follows that work until it has ended. */
 import type { Calls } from '../../common/api/calls.ts';
 import type { BranchStatus } from '../../model/branch.ts';
+import type { Connection } from '../../model/connection.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { withCluster, type Cluster } from '../../common/client/cluster.ts';
 import { Deadline, type Control } from '../../common/control.ts';
 import { fetchLogins } from '../../common/client/access.ts';
-import { memberUri, type Place, type UriOptions } from '../observe/uri.ts';
+import { memberConnection, type Place, type UriOptions } from '../observe/uri.ts';
 
 /** Copying a large database takes hours if the file system can't clone files. */
 const DEFAULT_TIMEOUT_MS = 24 * 3_600_000;
@@ -70,14 +71,14 @@ export async function branchLogin(
   return { place: { ...branch, role: 'branch' }, account: { ...superuser, ...account } };
 }
 
-export const branchUri = (
+export const branchConnection = (
   control: Control,
   request: Calls['GET /v1/branch/login']['request'],
   options: Omit<UriOptions, 'account'>,
-): Promise<string> =>
+): Promise<Connection> =>
   withCluster(control, async (cluster) => {
     const { place, account } = await branchLogin(control, cluster, request);
-    return memberUri(place, { ...options, account });
+    return memberConnection(place, { ...options, account });
   });
 
 async function remove(control: Control, cluster: Cluster, which: WhichBranch): Promise<void> {

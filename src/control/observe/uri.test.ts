@@ -1,6 +1,10 @@
 import { describe, expect, it } from 'vitest';
 import { libpqEnvironment } from '../../cli/libpq.ts';
-import { answering, endpointUri, memberUri, withoutPassword, type Place } from './uri.ts';
+import { asUri } from '../../model/connection.ts';
+import { answering, endpointUri, memberConnection, withoutPassword, type Place } from './uri.ts';
+
+const memberUri = (...given: Parameters<typeof memberConnection>): string =>
+  asUri(memberConnection(...given));
 
 const account = { user: 'postgres', password: 'p@:/ß' };
 const options = { account, database: 'my db' };

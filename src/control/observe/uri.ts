@@ -152,9 +152,6 @@ export const endpointUri = (
   options: UriOptions,
 ): string => asUri(endpointConnection(endpoint, group, options));
 
-export const memberUri = (member: Place, options: UriOptions): string =>
-  asUri(memberConnection(member, options));
-
 /** The declared databases that a role owns, writes or reads. */
 export const databasesOf = (role: string, databases: readonly DatabaseSpec[] = []): string[] =>
   databases

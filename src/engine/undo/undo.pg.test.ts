@@ -118,7 +118,7 @@ function droppedTables(scenes: Scenes, major: number): void {
     const mistake = await unfit.mistake('drop schema s cascade', ['drop-schema', 's']);
     await unfit.run('delete from p; alter table p drop v; drop role leaver');
     const { missing, commands } = await unfit.undo(mistake);
-    expect(commands).toContainEqual(expect.stringMatching(/^pg_dump --schema s /));
+    expect(commands).toContainEqual(expect.stringMatching(/ --format env.* pg_dump --schema s /));
     expect(namesOf(missing)).toEqual([
       'aggregate s.total(integer)',
       'default value for public.p.id',
@@ -153,7 +153,9 @@ function droppedTables(scenes: Scenes, major: number): void {
     const mistake = await searched.mistake('drop schema s cascade', ['drop-schema', 's']);
     await expect(searched.undo(mistake)).rejects.toMatchObject({
       message: expect.stringContaining('it needs text search configuration s.words'),
-      hint: expect.stringMatching(/branch create rescue --before 1-3000A28.*\npg_dump --schema s /),
+      hint: expect.stringMatching(
+        /branch create rescue --before 1-3000A28.*\n.* pg_dump --schema s /,
+      ),
     });
   });
 

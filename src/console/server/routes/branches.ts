@@ -1,6 +1,7 @@
 /** The routes that show branches. Actions create, reset and remove them. */
 import * as z from 'zod';
-import { branchUri } from '../../../control/branch/branches.ts';
+import { branchConnection } from '../../../control/branch/branches.ts';
+import { asUri } from '../../../model/connection.ts';
 import type { Cluster } from '../../../common/client/cluster.ts';
 import type { Branches, BranchUri, BranchUsage } from '../../api/branches.ts';
 import { name } from '../../api/requests.ts';
@@ -52,6 +53,6 @@ export const uri = route({
     const agents = (await cluster.status()).agents.filter(({ host }) => host === branch?.host);
     requireRelease(agents, 'branch-operator', "the operators' role on a branch");
     const login = { ...which, user: BRANCH_OPERATOR };
-    return { uri: await branchUri(control, login, { database: 'postgres' }) };
+    return { uri: asUri(await branchConnection(control, login, { database: 'postgres' })) };
   },
 });
