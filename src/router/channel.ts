@@ -23,7 +23,7 @@ export interface WorkerStart {
 
 export type WorkerCalls = FormerWorkerCalls & {
   /** A worker that returns nothing knows neither borrow() nor giveBack(). */
-  start(start: WorkerStart): { borrows: true } | undefined;
+  start(start: WorkerStart): { borrows: true; takesRoots?: true } | undefined;
   /** Makes the worker accept the clients of a port itself. It confirms this with keep(). */
   borrow(port: { endpoint: Endpoint; loan: number }, handle: PortHandle): Promise<void>;
   /** Closes the worker's descriptors of all ports. */

@@ -152,7 +152,14 @@ export class Router {
     this.servers.useLimits(limits, workers);
   }
 
-  configure(config: StoredConfig): void {
+  configure(given: StoredConfig): void {
+    // Logins, probes and the cancel requests of open connections all have this one object.
+    const { remoteTls } = this.#config;
+    if (remoteTls !== null && given.remoteTls !== null) {
+      for (const key of Object.keys(remoteTls)) Reflect.deleteProperty(remoteTls, key);
+      Object.assign(remoteTls, given.remoteTls);
+    }
+    const config = { ...given, remoteTls };
     this.#config = config;
     this.#applyChangeable();
     this.#ways.config = config.ways;

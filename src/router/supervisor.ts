@@ -29,6 +29,8 @@ interface Worker {
   /** By endpoint, and by the keys of other limits. */
   clients: Map<string, number>;
   borrows: boolean;
+  /** Whether configure() gives it new roots for the servers' certificates. */
+  takesRoots: boolean;
   /** The ports that it has borrowed, by the numbers of the loans. */
   loans: Map<number, Port>;
 }
@@ -50,8 +52,10 @@ function sharesOf({ connections, workers }: ProxyConfig): number[] {
 }
 
 /** A configuration without the values that can change while the workers run. */
-const fixed = (config: ProxyConfig): object => ({
+const fixed = (config: ProxyConfig, takesRoots: boolean): object => ({
   ...config,
+  ...(takesRoots &&
+    config.remoteTls && { remoteTls: [config.remoteTls.cert, config.remoteTls.key] }),
   tls: null,
   ownTls: null,
   certificate: null,
@@ -106,10 +110,11 @@ export class Supervisor {
   load({ restart = false } = {}): Promise<void> {
     return this.#changes.run(async () => {
       const config = this.#read();
+      const takesRoots = this.#serving.every((worker) => worker.takesRoots);
       if (
         !restart &&
         this.#config !== null &&
-        isDeepStrictEqual(fixed(this.#config), fixed(config))
+        isDeepStrictEqual(fixed(this.#config, takesRoots), fixed(config, takesRoots))
       ) {
         this.#config = config;
         await this.#askAll(({ channel }) => channel.call('configure', encodeConfig(config)));
@@ -235,7 +240,15 @@ export class Supervisor {
     const clients = new Map<string, number>();
     const loans = new Map<number, Port>();
     const channel = new Channel<WorkerCalls>(child, this.#callsOf({ clients, loans }));
-    const worker: Worker = { child, channel, clients, loans, borrows: false, ended: ended.signal };
+    const worker: Worker = {
+      child,
+      channel,
+      clients,
+      loans,
+      borrows: false,
+      takesRoots: false,
+      ended: ended.signal,
+    };
     this.#workers.add(worker);
     for (const event of ['exit', 'error'])
       child.on(event, () => {
@@ -245,7 +258,9 @@ export class Supervisor {
       });
     try {
       const start = { config: encodeConfig(config), feed, connections, paused: this.#paused };
-      worker.borrows = (await channel.call('start', start))?.borrows === true;
+      const abilities = await channel.call('start', start);
+      worker.borrows = abilities?.borrows === true;
+      worker.takesRoots = abilities?.takesRoots === true;
     } catch (error) {
       child.kill('SIGKILL');
       throw error;

@@ -22,7 +22,7 @@ export async function runWorker(serviceOf: ServiceOf): Promise<void> {
   const calls: WorkerCalls = {
     start: (start) => {
       router = new Router(start, supervisor, serviceOf, (text) => log('warning', text));
-      return { borrows: true };
+      return { borrows: true, takesRoots: true };
     },
     borrow: async ({ endpoint, loan }, handle) => {
       const server = createServer((socket) => router!.accept(endpoint, socket));

@@ -196,7 +196,10 @@ export class ClientConnection {
   async cancel(): Promise<void> {
     const key = this.#cancelKey;
     if (key === null) return;
-    await withSocket(this.#options, null, undefined, async (socket) => {
+    // The server may have got another certificate since, and `remoteTls` its root.
+    const { tls, remoteTls } = this.#options;
+    const options = { ...this.#options, tls: tls && { ...tls, ...remoteTls } };
+    await withSocket(options, null, undefined, async (socket) => {
       const closed = new Promise((resolve) => socket.once('close', resolve));
       socket.resume().end(cancelRequest(key));
       await closed;

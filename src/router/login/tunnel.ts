@@ -35,11 +35,12 @@ export class Tunnels {
   optionsFor(
     { member, host, address = host, port }: ServerAddress,
     user: string,
-  ): Pick<ConnectOptions, 'host' | 'port' | 'tls' | 'localAddress' | 'preface'> {
-    const tls = { ...this.#remoteTls, ...userCertificate(this.#key, user), host: address };
-    if (isLocal(host)) return { host: address, port, tls, localAddress: ROUTER_SOURCE };
+  ): Pick<ConnectOptions, 'host' | 'port' | 'tls' | 'remoteTls' | 'localAddress' | 'preface'> {
+    const remoteTls = this.#remoteTls;
+    const tls = { ...remoteTls, ...userCertificate(this.#key, user), host: address };
+    if (isLocal(host)) return { host: address, port, tls, remoteTls, localAddress: ROUTER_SOURCE };
     const preface = tunnelRequest(Buffer.concat([this.#token, Buffer.from(member)]));
-    return { host, port: this.#port, tls, preface };
+    return { host, port: this.#port, tls, remoteTls, preface };
   }
 
   /** Serves another router. From a loopback address, no other machine can be reached. */

@@ -106,6 +106,7 @@ export class Ways {
     }
     if (isHere || relay === undefined || !Object.hasOwn(relay.routers, member)) return null;
     const router = relay.routers[member]!;
+    const authorities = (): string => this.config?.relay?.ca ?? relay.ca!;
     return {
       ...router,
       remoteTls: undefined,
@@ -113,7 +114,10 @@ export class Ways {
         relay.ca === null
           ? undefined
           : {
-              ca: relay.ca,
+              // A cancel request may come after the authority was replaced.
+              get ca() {
+                return authorities();
+              },
               servername: CLUSTER_NAME,
               checkServerIdentity: (_, cert) => checkServerIdentity(router.host, cert),
             },
