@@ -1,15 +1,7 @@
 /** Like access-rules, in a sharded cluster. */
-import { test } from 'vitest';
+import { expect, test } from 'vitest';
 import { SEED, seeded } from '../src/system/testing/random.ts';
-import {
-  FAR_ONLY,
-  HOSTS,
-  NEAR,
-  randomRules,
-  clientsOf,
-  Stage,
-  compare,
-} from './support/access-rules.ts';
+import { FAR_ONLY, NEAR, randomRules, clientsOf, Stage, compare } from './support/access-rules.ts';
 
 for (const ssl of ['on', 'off'])
   test(`the rules of a gtm hold on its datanodes, with ssl ${ssl}`, async () => {
@@ -27,9 +19,10 @@ for (const ssl of ['on', 'off'])
     await stage.sql('create table t (id int) distribute by hash(id); grant all on t to public');
     const clients = clientsOf(['postgres'], ssl === 'on' ? [false, true] : [false]);
     const random = seeded(SEED + 2);
-    // Without a rule, applications get only to coordinators, if the members can tell these apart.
-    const last =
-      ssl === 'on' ? [] : [NEAR, HOSTS[0]].map((host) => `host all all ${host}/32 scram-sha-256`);
+    // Without TLS, the members can't tell coordinators from applications, so a rule has to decide.
+    const last = ssl === 'on' ? [] : ['host all all 127.0.39.0/30 scram-sha-256'];
+    const byDefault = ssl === 'on' ? [] : [`host all all ${NEAR}/32 scram-sha-256`];
+    if (ssl === 'off') await expect(stage.up([])).rejects.toThrow("can't tell coordinators");
     for (const rules of [FAR_ONLY, [], ...[1, 2, 3].map(() => randomRules(random, ssl === 'on'))])
-      await compare(stage, rules, clients, 'insert into t values (1)', last);
+      await compare(stage, [...rules, ...last], clients, 'insert into t values (1)', byDefault);
   });

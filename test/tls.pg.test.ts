@@ -6,7 +6,7 @@ import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { Client } from 'pg';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { sleep } from '../src/system/lifecycle.ts';
 import { identify } from '../src/system/proc.ts';
 import { int32, message } from '../src/wire/buffer.ts';
@@ -14,9 +14,10 @@ import { sslRequest } from '../src/wire/frontend.ts';
 import { isLocal } from '../src/wire/remote-tls.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
-import { targetsOf } from './support/connect.ts';
+import { connectTo, drop, targetsOf } from './support/connect.ts';
 import { quorumManifest, sharedManifest } from './support/manifest.ts';
-import { ownCertificate } from './support/own-certificate.ts';
+import { ownCertificate, selfSigned } from './support/own-certificate.ts';
+import { Sites } from './support/sites.ts';
 import { longTest, onVersion } from './support/versions.ts';
 
 const address = Object.values(networkInterfaces())
@@ -90,7 +91,7 @@ describe.skipIf(address === undefined).each(onVersion(18))(
     });
 
     longTest(
-      'an own certificate is verified, also after its authority changes, or is refused',
+      'an own certificate is verified, also after it is renewed, or is refused',
       async () => {
         const set = ({ settings }: { settings: object }) =>
           cluster.cli('set', ...Object.entries(settings).map((pair) => pair.join('=')));
@@ -120,6 +121,10 @@ describe.skipIf(address === undefined).each(onVersion(18))(
             )
             .toContain("sslmode='verify-full'");
         };
+        await cluster.up(
+          manifest.replace('commit: quorum', `$&\n    router: { rw: ${cluster.firstPort + 30} }`),
+        );
+        const session = await connectTo(targetsOf(await cluster.uri())[0]!);
         const first = await ownCertificate(cluster.folder, address!);
         expect(await set(first)).toMatchObject({ code: 0 });
         await isVerifiedWith(first.root);
@@ -127,8 +132,72 @@ describe.skipIf(address === undefined).each(onVersion(18))(
         await expect.poll(async () => (await cluster.cli('ca')).stdout).toContain(second.root);
         await cluster.must('reload');
         await isVerifiedWith(second.root);
+        const old = selfSigned(second.settings, address!);
+        await expect.poll(async () => (await cluster.cli('ca')).stdout).toContain(old);
+        await cluster.must('reload');
+        await isVerifiedWith(old);
+        // No client can have both of these roots.
+        const renewed = selfSigned(second.settings, address!);
+        await sleep(3_000);
+        await isVerifiedWith(old);
+        await cluster.must('reload');
+        await expect.poll(async () => (await cluster.cli('ca')).stdout).toContain(renewed);
+        await isVerifiedWith(renewed);
+        // The routers have kept their workers, which can reach the servers.
+        expect((await session.query('select 1 as one')).rows).toEqual([{ one: 1 }]);
+        drop(session);
+        for (const host of targetsOf(await cluster.uri('--all-hosts', '--db', 'template1'))) {
+          const client = await connectTo(host);
+          await client.query('select');
+          drop(client);
+        }
       },
     );
+
+    longTest('two sites verify the own certificates of each other', async () => {
+      const own = await Promise.all(
+        ['a', 'b'].map(
+          async (name) => (await ownCertificate(cluster.folder, address!, { name })).settings,
+        ),
+      );
+      // The sites need not agree on subjects.
+      for (const settings of own) selfSigned(settings, address!);
+      const manifestOf = (name: string, settings: object, port: number): string => `
+cluster: ${name}
+${name === 'a' ? `engine: { version: ${version} }` : 'standby_of: a'}
+hosts: { h1: { address: ${address}, port: ${port} } }
+groups:
+  main:
+    storage: local
+    settings: ${JSON.stringify({ ...settings, shared_buffers: '16MB' })}
+    members:
+      n1: { host: h1, role: primary, port: ${port + 10} }
+      n2: { host: h1, role: replica, port: ${port + 11} }
+`;
+      let sites!: Sites;
+      onTestFinished(() => sites?.destroy());
+      await Sites.create(
+        {
+          a: ({ firstPort }) => manifestOf('a', own[0]!, firstPort),
+          b: ({ firstPort }) => manifestOf('b', own[1]!, firstPort),
+        },
+        (opened) => (sites = opened),
+      );
+      const { a, b } = sites;
+      const follows = async (site: TestCluster, member: string, file: string): Promise<void> =>
+        expect
+          .poll(
+            async () =>
+              (await site.cli('sql', '--member', member, '-c', 'show primary_conninfo')).stdout,
+          )
+          .toMatch(new RegExp(`sslmode='verify-full' sslrootcert='[^']*/${file}'`));
+      await sites.whole(a);
+      await follows(b, 'n1', 'site.crt');
+      await follows(b, 'n2', 'root.crt');
+      await b.must('site', 'switchover');
+      await sites.whole(b);
+      await follows(a, 'n1', 'site.crt');
+    });
   },
 );
 

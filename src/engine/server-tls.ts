@@ -20,6 +20,15 @@ type TlsGroup = Pick<GroupSpec, 'settings' | 'authorities'>;
 export const ownAuthorities = (...groups: readonly TlsGroup[]): string =>
   [...new Set(groups.flatMap(({ authorities = {} }) => Object.values(authorities)))].join('');
 
+/** The key in `authorities` for the roots of the servers' former file, until all have the new one. */
+export const FORMER_FILE = '';
+
+/** The roots of the servers' own certificate. That of a proxy says nothing about a server. */
+export function serverRoots({ settings, authorities = {} }: TlsGroup): string {
+  const roots = serverTls(settings) === 'own' ? authorities[settings['ssl_cert_file']!] : undefined;
+  return roots === undefined ? '' : `${roots}${authorities[FORMER_FILE] ?? ''}`;
+}
+
 /**
  * Whether clients can verify the group's servers.
  * @param file the user's certificate, if they are to verify a proxy that has one
@@ -38,8 +47,25 @@ export function remoteTlsOf(
   const groups = [of ?? []].flat();
   if (groups.some(({ settings }) => serverTls(settings) === 'off')) return undefined;
   return groups.every((group) => isVerified(group))
-    ? { ca: `${ca}${ownAuthorities(...groups)}` }
+    ? { ca: `${ca}${[...new Set(groups.map(serverRoots))].join('')}` }
     : { rejectUnauthorized: false };
+}
+
+/**
+ * The TLS options for a client of the group's servers on the other site.
+ * @param ca the CA certificates of both clusters
+ * @param roots serverRoots() there; undefined if that site does not verify its servers
+ */
+export function siteTlsOf(
+  { settings, skipsVerification }: Pick<GroupSpec, 'settings' | 'skipsVerification'>,
+  ca: string,
+  roots: string | undefined,
+): RemoteTls | undefined {
+  const kind = serverTls(settings);
+  if (kind === 'off') return undefined;
+  const verifies =
+    roots === '' || (!skipsVerification && (roots !== undefined || kind === 'cluster'));
+  return verifies ? { ca: `${ca}${roots ?? ''}` } : { rejectUnauthorized: false };
 }
 
 /** The group, and for a gtm its coordinators, which pgorbit's own clients also use. */

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { stringify } from 'yaml';
 import { asNewCluster, keepChoices } from '../decide/cluster/compare.ts';
 import type { ClusterSpec } from '../model/spec.ts';
-import { accessWarnings } from './access.ts';
+import { accessWarnings, openMembers, refuseOpenMembers } from './access.ts';
 import { loadManifest } from './load.ts';
 
 const REJECT = 'host all all all reject';
@@ -42,4 +42,38 @@ test.for<[object, string[]]>([
   expect(accessWarnings(asNewCluster(specOf(group)))).toEqual(
     words.map((one) => expect.stringContaining(one)),
   );
+});
+
+function sharded(settings: object, rules?: string[], top: object = {}): ClusterSpec {
+  const node = (name: string, host: string): object => ({
+    storage: 'local',
+    settings,
+    members: { [name]: { host, role: 'primary' } },
+  });
+  const sharding = { datanodes: ['dn1'], coordinators: { co1: { host: 'h1' } } };
+  const gtm = { ...node('g1', 'h1'), pg_hba: rules, sharding };
+  return specOf({}, { groups: { gtm, dn1: node('d1', 'h2') }, ...top });
+}
+
+test.for<[ClusterSpec, boolean]>([
+  [sharded({}), false],
+  [sharded(OFF.settings), true],
+  [sharded({ ssl_ca_file: '/ca.crt' }), true],
+  [sharded(OFF.settings, ['host all app all scram-sha-256']), true],
+  [sharded(OFF.settings, ['host all all 10.0.0.1/32 scram-sha-256']), true],
+  [sharded(OFF.settings, ['host all all 10.0.0.0/24 scram-sha-256']), false],
+  [sharded(OFF.settings, [REJECT]), false],
+  [sharded(OFF.settings, undefined, { enforce_pg_hba: false }), false],
+])("members that would admit applications need the user's word: %#", ([spec, isOpen]) => {
+  const isRefused = (before: ClusterSpec | null): boolean => {
+    try {
+      refuseOpenMembers(before, spec);
+      return false;
+    } catch (error) {
+      expect(error).toMatchObject({ code: 'setting-refused' });
+      return true;
+    }
+  };
+  expect([null, sharded({}), spec].map(isRefused)).toEqual([isOpen, isOpen, false]);
+  expect(openMembers(spec, spec.groups['gtm']!) !== null).toBe(isOpen);
 });

@@ -2,7 +2,7 @@
 import { isIP } from 'node:net';
 import { plannedProxies } from '../contract/proxies.ts';
 import { hostsOf } from './routers.ts';
-import { admitsPlain, coversAddress, parseRule, type Rule } from '../engine/hba-rule.ts';
+import { admitsPlain, coversAddress, keywordOf, parseRule, type Rule } from '../engine/hba-rule.ts';
 import {
   admitsHosts,
   groupsBehind,
@@ -13,6 +13,7 @@ import {
 } from '../engine/routed-rules.ts';
 import { serverTls } from '../engine/server-tls.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../model/spec.ts';
+import { PgorbitError } from '../system/errors.ts';
 import { isLocal } from '../wire/remote-tls.ts';
 
 const withRoutedRules = ({ groups }: ClusterSpec): GroupSpec[] =>
@@ -79,18 +80,49 @@ export function relaysOf(
   );
 }
 
+/** Whether the rule leaves no client at this address to the default. */
+function decidesForAll(rule: Rule, address: string, { settings }: GroupSpec): boolean {
+  const type = serverTls(settings) === 'off' ? 'hostnossl' : 'hostssl';
+  return (
+    (rule.type === 'host' || rule.type === type) &&
+    [rule.databases, rule.users].every((field) => field.map(keywordOf).includes('all')) &&
+    keywordOf(rule.address) !== 'samehost' &&
+    (isIP(address) === 0 || coversAddress(rule, address) !== false)
+  );
+}
+
+/** Says why the members of this gtm and its datanodes admit applications, although nobody chose that. */
+export function openMembers(spec: ClusterSpec, gtm: GroupSpec): string | null {
+  if (gtm.sharding === undefined || gtm.usesCitus || spec.enforceHba === false) return null;
+  const nodes = groupsBehind(spec, gtm);
+  if (!admitsHosts(spec, takeCertificate(nodes))) return null;
+  const isDecided = nodes.every((node) => {
+    const rules = [...(node.hba ?? []), ...(gtm.hba ?? [])].map(parseRule);
+    return Object.values(spec.hosts).every(({ address }) =>
+      rules.some((rule) => decidesForAll(rule, address, node)),
+    );
+  });
+  return isDecided
+    ? null
+    : `with \`ssl: off\` or \`ssl_ca_file\`, the members of group ${gtm.name} and its datanodes can't tell coordinators from applications on the cluster's hosts, which would see only some of the rows there`;
+}
+
+export const OPEN_MEMBERS_HINT =
+  "remove that setting, or admit both: with a rule `host all all ADDRESS scram-sha-256` for the hosts in the gtm's `pg_hba`, or with `enforce_pg_hba: false`";
+
+/** A cluster that has such members already keeps them, and is degraded. @throws `setting-refused` */
+export function refuseOpenMembers(before: ClusterSpec | null, after: ClusterSpec): void {
+  const enforceHba = after.enforceHba ?? before?.enforceHba ?? true;
+  for (const group of Object.values(after.groups)) {
+    const [why, old] = [openMembers({ ...after, enforceHba }, group), before?.groups[group.name]];
+    if (why !== null && (old === undefined || openMembers(before!, old) === null))
+      throw new PgorbitError('setting-refused', why, { hint: OPEN_MEMBERS_HINT });
+  }
+}
+
 export function accessWarnings(spec: ClusterSpec): string[] {
   if (spec.enforceHba === true)
-    return [
-      ...withRoutedRules(spec).flatMap((group) => hindrance(spec, group) ?? []),
-      ...Object.values(spec.groups).flatMap((group) =>
-        group.sharding &&
-        !group.usesCitus &&
-        admitsHosts(spec, takeCertificate(groupsBehind(spec, group)))
-          ? `with \`ssl: off\` or \`ssl_ca_file\`, the members of group ${group.name} and its datanodes can't tell coordinators from applications on the cluster's hosts, and so admit both by default`
-          : [],
-      ),
-    ];
+    return withRoutedRules(spec).flatMap((group) => hindrance(spec, group) ?? []);
   const open = unenforcedGroups(spec);
   return open.length === 0 ? [] : [unenforcedText(open)];
 }

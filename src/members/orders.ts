@@ -148,15 +148,22 @@ export interface Orders {
 
 /** Certificates and keys for the member's connections to and from other machines, in PEM format. */
 export interface MemberTls {
-  /** The certificate authorities of the servers that this member follows. */
+  /** The certificate authorities of the group's servers. */
   ca: string;
   /** What clients require of the group's servers; undefined if those do not use TLS. */
   remote: RemoteTls | undefined;
+  /** The same for the servers of the other site, which has its own authorities. */
+  site: RemoteTls | undefined;
   /** The certificate and key of this member's server; null if pgorbit has issued none for it. */
   server: { cert: string; key: string } | null;
   /** Whether the member's server refuses connections from other machines without TLS. */
   required: boolean;
 }
+
+export const remoteTlsTo = (
+  { tls }: Pick<Orders, 'tls'>,
+  { site }: Pick<Endpoint, 'site'>,
+): RemoteTls | undefined => (site === undefined ? tls?.remote : tls?.site);
 
 export type BaseEnvironment = Pick<
   MemberEnvironment,

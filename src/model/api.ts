@@ -392,4 +392,6 @@ export interface HostCheck {
   notes: string[];
   /** The major version of its PostgreSQL; null if the checks did not get that far. */
   major: number | null;
+  /** The roots of the certificates that its servers get from the user with this change. */
+  roots?: { group: string; root: string }[];
 }

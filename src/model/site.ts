@@ -34,6 +34,8 @@ export const peerSite = object({
   ca: text,
   cert: text,
   key: text,
+  /** For each group whose servers that site verifies: the roots of the user's certificate, or ''. */
+  roots: optional(map(text)),
 });
 export type PeerSite = TypeOf<typeof peerSite>;
 
@@ -99,6 +101,7 @@ export interface SiteAnswer {
   addresses: string[];
   /** The answering site's CA certificates, in PEM format. */
   ca: string;
+  roots?: NonNullable<PeerSite['roots']>;
   groups: Record<string, SiteGroup>;
 }
 

@@ -398,7 +398,7 @@ export const groupSpec = object({
   skipsVerification: flag,
   /**
    * For each file with a certificate of the user's that is verified, its root certificates as PEM.
-   * They come from the hosts, not from the manifest.
+   * They come from the hosts, not from the manifest. See also FORMER_FILE.
    */
   authorities: optional(map(text)),
   logger: loggerSettings,

@@ -1,4 +1,6 @@
 /** A certificate of the user's, for PostgreSQL's servers. */
+import { execFileSync } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { certifyServer, createAuthority } from '../../src/common/identity/ca.ts';
@@ -21,4 +23,23 @@ export async function ownCertificate(
     settings: { ssl_cert_file: certFile, ssl_key_file: keyFile },
     root: authority.cert.trim(),
   };
+}
+
+/** Writes one without key identifiers, as Debian's make-ssl-cert does. The key stays. @returns PEM */
+export function selfSigned(
+  { ssl_cert_file: file, ssl_key_file: key }: { ssl_cert_file: string; ssl_key_file: string },
+  address: string,
+): string {
+  const extensions = [
+    `subjectAltName=IP:${address}`,
+    'subjectKeyIdentifier=none',
+    'authorityKeyIdentifier=none',
+  ];
+  const request = ['req', '-x509', '-config', '/dev/null', '-subj', '/CN=db', '-key', key];
+  const pem = execFileSync('openssl', [
+    ...request,
+    ...extensions.flatMap((one) => ['-addext', one]),
+  ]);
+  writeFileSync(file, pem);
+  return pem.toString().trim();
 }

@@ -1,13 +1,11 @@
 /**
- * Gives a running cluster the access rules and the verification of certificates that a new one has,
- * as soon as that locks nobody out. The leading agent does this, and records the result in the spec.
+ * Gives a running cluster the access rules that a new one has, as soon as that locks nobody out.
+ * The leading agent does this, and records the result in the spec.
  */
 import { ADMIN } from '../../common/identity/ca.ts';
-import { withRoots } from '../../common/identity/own-root.ts';
 import { SPEC_KEY } from '../../consensus/store.ts';
 import { proxiesOf } from '../../contract/proxies.ts';
 import { lacking } from '../../contract/release.ts';
-import { ownCertificates, withAuthorities } from '../../decide/cluster/authorities.ts';
 import { isUnheard } from '../../decide/cluster/health.ts';
 import { inSession, SqlSession } from '../../engine/sql.ts';
 import { looseGroups, routersInTheWay, tightened } from '../../manifest/access.ts';
@@ -15,7 +13,7 @@ import type { MemberStatus, StatusDocument } from '../../model/api.ts';
 import { reason } from '../../model/health.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
 import { dialled } from '../../system/addresses.ts';
-import { errnoOf, toReport } from '../../system/errors.ts';
+import { toReport } from '../../system/errors.ts';
 import { printable } from '../../system/printable.ts';
 import { same } from '../../system/same.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
@@ -24,7 +22,6 @@ import { serverOf, type DeclaredNeeds } from '../declared/servers.ts';
 import type { Needs } from '../needs.ts';
 import type { Findings } from '../status/findings.ts';
 import { catalogOf, clientsOf, objectionTo, type Client } from './in-the-way.ts';
-import { keyOf } from './reasons.ts';
 
 export type TightenNeeds = DeclaredNeeds &
   Needs<'decider' | 'lastStatus' | 'clientOf' | 'now'> & {
@@ -39,22 +36,20 @@ const QUIET_MS = 20_000;
 const BREAK_MS = 10_000;
 const CALL = { onBehalfOf: ADMIN, timeoutMs: 10_000 };
 const NAMED = 3;
-/** The codes with which Node refuses a certificate. */
-const UNTRUSTED = /CERT|UNABLE_TO|^INVALID_(CA|PURPOSE)$/;
 
-const outdated = ({ view }: TightenNeeds): string[] =>
+export const outdated = ({ view }: TightenNeeds): string[] =>
   lacking(
     Object.entries(view.agents ?? {}).map(([host, { release = null }]) => ({ host, release })),
     'strict-access',
   ).map(({ host }) => host);
 
-const serversOf = (status: StatusDocument | null, group: string): MemberStatus[] =>
+export const serversOf = (status: StatusDocument | null, group: string): MemberStatus[] =>
   (status?.groups.find(({ name }) => name === group)?.members ?? []).filter(
     ({ role, stoppedSince }) => role !== 'logger' && stoppedSince === undefined,
   );
 
 /** @returns false if the spec is not `checked` any more */
-const restate = (
+export const restate = (
   { view, store, changes }: TightenNeeds,
   checked: ClusterSpec,
   spec: ClusterSpec,
@@ -186,76 +181,4 @@ async function routedPids(
   return new Set(
     processes.filter((one) => one.group === group && one.member === member).map(({ pid }) => pid),
   );
-}
-
-/** Records the roots of the user's certificates, which the hosts report. */
-export async function noteAuthorities(agent: TightenNeeds): Promise<void> {
-  const { view, decider, findings } = agent;
-  if (view.cluster === null || view.secrets === null) return;
-  const { spec } = view.cluster.document;
-  const status = agent.lastStatus();
-  const [roots, problems] = [new Map<string, string>(), new Map<string, string>()];
-  for (const group of Object.values(spec.groups)) {
-    const all = ownCertificates(spec, group);
-    for (const [file, uses] of Map.groupBy(all, (one) => one.file)) {
-      const key = keyOf(group.name, file);
-      const reports = uses
-        .flatMap(({ hosts }) => hosts)
-        .map((host) => ({
-          host,
-          ...decider.agents
-            .get(host)
-            ?.certificates?.find((one) => one.group === group.name && one.file === file),
-        }));
-      const known = group.authorities?.[file];
-      const found = withRoots(
-        known ?? '',
-        reports.flatMap(({ root }) => root ?? []),
-      );
-      let problem = reports.find((one) => one.problem !== undefined)?.problem;
-      // Verification never ends by itself: whoever can spoil a file could otherwise pose as a server.
-      if (known !== undefined) roots.set(key, found || known);
-      else if (problem === undefined) {
-        const silent = reports.filter(({ root }) => root === undefined).map(({ host }) => host);
-        const absent = silent.find((host) => status !== null && isUnheard(status, host));
-        const [old] = outdated(agent);
-        if (absent !== undefined) problem = `the agent of ${absent} does not answer`;
-        else if (old !== undefined && view.agents?.[old]?.release != null)
-          problem = `the agent of ${old} is not upgraded`;
-        else if (silent.length === 0) {
-          if (uses.some(({ isOfServers }) => isOfServers))
-            problem = await distrusted(agent, group.name, serversOf(status, group.name), found);
-          if (problem === undefined) roots.set(key, found);
-        }
-      }
-      if (problem !== undefined) problems.set(key, problem);
-    }
-  }
-  findings.unverified = problems;
-  const next = withAuthorities(spec, (group, file) => roots.get(keyOf(group, file)));
-  if (!same(next, spec)) await restate(agent, spec, next);
-}
-
-/** A server may present another certificate than its file has now. */
-async function distrusted(
-  agent: TightenNeeds,
-  group: string,
-  members: readonly MemberStatus[],
-  roots: string,
-): Promise<string | undefined> {
-  const remoteTls = { ca: `${agent.credentials.identity.ca}${roots}` };
-  for (const member of members.filter(({ pid }) => pid !== null)) {
-    const sql = new SqlSession({
-      ...serverOf(agent, group, member),
-      remoteTls,
-      connectTimeoutMs: 2_000,
-    });
-    const error = await inSession(sql, () => sql.query('select')).then(
-      () => null,
-      (cause: unknown) => cause,
-    );
-    if (UNTRUSTED.test(errnoOf(error) ?? ''))
-      return `${member.name} presents a certificate that the file does not verify: ${toReport(error).message} (run \`pgorbit reload\`)`;
-  }
-  return undefined;
 }

@@ -1,7 +1,7 @@
 /** Writes the cluster's document, and what a new cluster needs before it. */
 import { createHash } from 'node:crypto';
 import { SECRETS_KEY, SITE_KEY, SPEC_KEY } from '../../consensus/store.ts';
-import { keepAuthorities } from '../../decide/cluster/authorities.ts';
+import { keepAuthorities, withAuthorities } from '../../decide/cluster/authorities.ts';
 import { refuseRemovedPrimary } from '../../decide/cluster/compare.ts';
 import type { ClusterDocument } from '../../model/api.ts';
 import type { PendingChange } from '../../model/change.ts';
@@ -26,9 +26,10 @@ export const digestOf = (document: ClusterDocument | undefined): string | null =
 
 type Wanted = Pick<ClusterDocument, 'manifest' | 'spec'>;
 
+const asWritten = ({ spec }: Wanted): Wanted['spec'] => withAuthorities(spec, () => undefined);
+
 export const isSameManifest = (a: Wanted, b: Wanted): boolean =>
-  a.manifest === b.manifest &&
-  same(keepAuthorities(b.spec, a.spec), keepAuthorities(b.spec, b.spec));
+  a.manifest === b.manifest && same(asWritten(a), asWritten(b));
 
 /** Stores what the cluster does not have yet. It never replaces anything. */
 export async function found(

@@ -5,6 +5,8 @@
 import { refuseLosingKept } from '../../decide/cluster/restore.ts';
 import { refuseBadSettings } from '../../engine/refused-settings.ts';
 import { refuseLockouts } from '../../common/checks/lockout.ts';
+import { trustFromStart } from '../../common/identity/own-root.ts';
+import { lacking } from '../../contract/release.ts';
 import { notesOn } from '../../manifest/notes.ts';
 import type { StatusDocument } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
@@ -40,6 +42,8 @@ export async function checkChange(
     await refuseBadSettings(engine, after);
     await refuseLockouts(engine, hosts, before, after);
   }
+  const known = status.agents.filter(({ release }) => release !== null);
+  if (lacking(known, 'strict-access').length === 0) trustFromStart(before, after, answers);
   const aboutBuilds = await checkBuilds({ agent, before, after, status, willReindex });
   await refuseUnstartable(before, after, () => ofLeading(agent, startNeeds));
   if (agent.view.cluster?.document.stopped === false)

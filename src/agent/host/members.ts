@@ -15,20 +15,13 @@ import { dirname } from 'node:path';
 import type { Engine } from '../../engine/find.ts';
 import { engineOf } from '../../model/upgrade.ts';
 import { HostEngines } from './engines.ts';
-import {
-  hasTlsRule,
-  needsCertificate,
-  ownAuthorities,
-  remoteTlsOf,
-  serverTls,
-  trustsRouters,
-} from '../../engine/server-tls.ts';
+import { memberTls } from './member-tls.ts';
 import { LoggerRunner } from '../../members/logger/runner.ts';
 import { MACHINE } from '../../members/machine.ts';
 import type { Goal, GroupRecord, MemberRecord, WalPosition } from '../../model/record.ts';
 import type { MemberReport, DrillCheck, DrillResult, ClusterRef } from '../../model/report.ts';
 import type { ClusterSpec, GroupSpec, Role } from '../../model/spec.ts';
-import type { MemberTls, Orders } from '../../members/orders.ts';
+import type { Orders } from '../../members/orders.ts';
 import { clearDrill, drill } from '../../members/postgres/drill.ts';
 import { detachmentFrom } from '../../members/postgres/detachment.ts';
 import { detach, type DetachWish } from '../../members/postgres/steps/detach.ts';
@@ -46,7 +39,6 @@ import { rotateMemberLogs } from '../../engine/logging.ts';
 import { LOGS } from '../../manifest/defaults.ts';
 import { HostSizing } from '../../common/sizing.ts';
 import type { Volume } from '../../volume/volume.ts';
-import { isLocal } from '../../wire/remote-tls.ts';
 import type { HostOptions } from './options.ts';
 import { knownIps } from '../../system/addresses.ts';
 import { otherReplicas } from '../../members/ports.ts';
@@ -55,7 +47,7 @@ import { attachmentsDir } from '../../volume/network/attachment.ts';
 import type { RpcClient } from '../../common/rpc/client.ts';
 import { storageHostAt } from './storage-host.ts';
 import { lacking } from '../../contract/release.ts';
-import { admitsHosts, routedRules, type RoutedRules } from '../../engine/routed-rules.ts';
+import { admitsHosts, routedRules } from '../../engine/routed-rules.ts';
 import type { Inspector } from '../../members/postgres/top/inspector.ts';
 import { keepMemberReserve } from './reserves.ts';
 import { archivedBySlot } from './upkeep.ts';
@@ -374,7 +366,13 @@ export class HostMembers {
     if (!this.#running.has(key)) await this.#options.placed();
     const routed = routedRules(spec, group);
     const volume = volumeSpecOf(spec, group, member);
-    const tls = this.#tlsOf(group, spec.hosts[member.host]?.address ?? '', engine.major, routed);
+    const tls = memberTls(
+      this.#options,
+      group,
+      spec.hosts[member.host]?.address ?? '',
+      engine.major,
+      routed,
+    );
     // The coordinators of such an agent show no certificate.
     const lacksWay = Object.entries(this.#options.view.agents ?? {}).some(
       ([host, { release }]) =>
@@ -499,27 +497,6 @@ export class HostMembers {
   #tellSecrets({ runner }: Running): void {
     const { secrets } = this.#options.view;
     if (secrets !== null) runner.useSecrets?.(secrets);
-  }
-
-  #tlsOf(group: GroupSpec, address: string, major: number, routed?: RoutedRules): MemberTls {
-    const { view, ca, serverCertificate } = this.#options;
-    // A member may stream from the other site, which has its own certificate authorities.
-    const trusted = `${ca()}${view.site?.document.peer.ca ?? ''}`;
-    const kind = serverTls(group.settings);
-    return {
-      ca: `${trusted}${ownAuthorities(group)}`,
-      // The roots of the other site's own certificate are not known here, so SCRAM has to do.
-      remote: remoteTlsOf(view.site === null ? group : { settings: group.settings }, trusted),
-      server:
-        group.usesCitus ||
-        trustsRouters(group) ||
-        hasTlsRule(group) ||
-        (routed !== undefined && (routed.byCertificate || hasTlsRule(routed))) ||
-        needsCertificate(address, major)
-          ? serverCertificate()
-          : null,
-      required: group.requireTls && kind !== 'off' && !isLocal(address),
-    };
   }
 
   /**

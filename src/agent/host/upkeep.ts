@@ -19,6 +19,7 @@ import { installViews } from '../../members/postgres/views/install.ts';
 import { positionOfStandby } from '../../members/postgres/steps/replay.ts';
 import { archiverIndex, archivesOf } from '../../contract/repositories.ts';
 import type { GroupStatus } from '../../model/api.ts';
+import { remoteTlsTo } from '../../members/orders.ts';
 
 export type Upkeep = () => Promise<void>;
 
@@ -147,7 +148,7 @@ async function askHolds(logger: LoggerRunner, upstream: Endpoint): Promise<boole
     host: upstream.address,
     port: upstream.port,
     ...environment.secrets.agent,
-    remoteTls: orders.tls?.remote,
+    remoteTls: remoteTlsTo(orders, upstream),
   });
   try {
     const rows = await session.query<{ oldest: string | null }>(OLDEST);

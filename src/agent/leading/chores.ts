@@ -1,11 +1,7 @@
 /** The periodic tasks that run only while this agent is the leading agent. */
 import { Bell, type Lifecycle } from '../../system/lifecycle.ts';
-import {
-  AccessTightener,
-  LOOK_EVERY_MS,
-  noteAuthorities,
-  type TightenNeeds,
-} from '../access/tighten.ts';
+import { noteAuthorities } from '../access/roots.ts';
+import { AccessTightener, LOOK_EVERY_MS, type TightenNeeds } from '../access/tighten.ts';
 import { noteCommit } from '../change/commit.ts';
 import { noteEngine } from '../change/engine.ts';
 import { type DriftNeeds, watchDrift } from '../declared/drift.ts';

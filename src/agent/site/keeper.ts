@@ -7,6 +7,7 @@ import { AdoptionKeeper } from '../adoption/keeper.ts';
 import { isDue, refuseInvalid } from '../../common/identity/validity.ts';
 import { certificatesIn } from '../../common/identity/ca.ts';
 import { makeKey, makeRequest } from '../../common/identity/request.ts';
+import { isVerified, serverRoots } from '../../engine/server-tls.ts';
 import { SiteCutter } from './cut-off.ts';
 import { PeerLine } from './peer-line.ts';
 import { isSilence } from '../../common/rpc/silence.ts';
@@ -159,12 +160,16 @@ export class SiteKeeper {
   /**
    * The addresses of this site's agents and hosts, and the authority certificates to verify them.
    */
-  reachedAt(): Pick<SiteAnswer, 'agents' | 'addresses' | 'ca'> {
+  reachedAt(): Pick<SiteAnswer, 'agents' | 'addresses' | 'ca' | 'roots'> {
     const { view, agents, ca } = this.#options;
+    const verified = Object.values(view.cluster?.document.spec.groups ?? {}).filter((group) =>
+      isVerified(group),
+    );
     return {
       agents: agents().map(({ host, address, port }) => ({ host, address, port })),
       addresses: addressesOf(view.cluster?.document.spec.hosts ?? {}),
       ca: ca(),
+      roots: Object.fromEntries(verified.map((group) => [group.name, serverRoots(group)])),
     };
   }
 
@@ -278,12 +283,12 @@ export class SiteKeeper {
    */
   async #keepPeer(site: SiteDocument, answer: SiteAnswer, signal: AbortSignal): Promise<void> {
     const { config, view, store, log } = this.#options;
-    const { agents, addresses, ca } = answer;
+    const { agents, addresses, ca, roots = {} } = answer;
     const others = authoritiesIn(ca) !== authoritiesIn(site.peer.ca);
     const same =
       !others &&
-      JSON.stringify([agents, addresses]) ===
-        JSON.stringify([site.peer.agents, site.peer.addresses]);
+      JSON.stringify([agents, addresses, roots]) ===
+        JSON.stringify([site.peer.agents, site.peer.addresses, site.peer.roots ?? {}]);
     const renew = others || isDue(site.peer.cert, Date.now());
     if (same && !renew) return;
     const current = view.site;
@@ -305,7 +310,7 @@ export class SiteKeeper {
     );
     await store.compareAndSet(SITE_KEY, current.revision, {
       ...site,
-      peer: { ...site.peer, agents, addresses, ca, cert, key },
+      peer: { ...site.peer, agents, addresses, ca, cert, key, roots },
     });
   }
 

@@ -119,26 +119,34 @@ export async function checkMachine(input: CheckInput): Promise<HostCheck> {
       await refuseLockouts(engine, hosts, before, after);
       // A rescue goes on, and its group is degraded.
       if (input.isInherited !== true && input.origin === undefined)
-        await refuseUnverifiable(hosts, before, after);
+        found.roots = await newRoots(hosts, before, after);
     },
   ]);
   return found;
 }
 
-/** A host that has the servers' certificate already keeps it, and its group is degraded. */
-async function refuseUnverifiable(
+/**
+ * Refuses a certificate that can't be verified. A host that has it already keeps it, and its group
+ * is degraded.
+ */
+async function newRoots(
   hosts: readonly string[],
   before: ClusterSpec | null,
   after: ClusterSpec,
-): Promise<void> {
+): Promise<NonNullable<HostCheck['roots']>> {
+  const roots = [];
   const ofServers = (spec: ClusterSpec | null, name: string): OwnCertificate | undefined =>
     spec?.groups[name] && ownCertificates(spec, spec.groups[name]).find((one) => one.isOfServers);
   for (const { name, settings } of Object.values(after.groups)) {
     const [old, now] = [ofServers(before, name), ofServers(after, name)];
     for (const host of now?.hosts ?? [])
       if (hosts.includes(host) && !(old?.file === now!.file && old.hosts.includes(host)))
-        await readRoot(now!.file, after.hosts[host]!.address, settings['ssl_ca_file']);
+        roots.push({
+          group: name,
+          root: await readRoot(now!.file, after.hosts[host]!.address, settings['ssl_ca_file']),
+        });
   }
+  return roots;
 }
 
 async function collect(checks: (() => Promise<void>)[]): Promise<ErrorReport[]> {

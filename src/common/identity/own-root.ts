@@ -3,6 +3,9 @@ import { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import { isAbsolute } from 'node:path';
 import { getCACertificates } from 'node:tls';
+import { FORMER_FILE, isVerified, serverRoots } from '../../engine/server-tls.ts';
+import type { HostCheck } from '../../model/api.ts';
+import type { ClusterSpec } from '../../model/spec.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { readPrivateFile } from '../../system/paths/private-file.ts';
 import { certificatesIn } from './ca.ts';
@@ -72,3 +75,69 @@ export const withRoots = (known: string, roots: readonly string[]): string =>
       ...roots,
     ]),
   ].join('');
+
+/** The object identifiers of subjectKeyIdentifier and authorityKeyIdentifier, in DER. */
+const KEY_IDENTIFIERS = ['0603551d0e', '0603551d23'].map((hex) => Buffer.from(hex, 'hex'));
+
+/** An authority's certificate does not tell whether those that it has issued name its key. */
+const namesItsKey = ({ subjectAltName, raw }: X509Certificate): boolean =>
+  subjectAltName !== undefined && KEY_IDENTIFIERS.every((id) => raw.includes(id));
+
+const subjectOf = ({ subject = '' }: X509Certificate): string =>
+  subject.toLowerCase().replaceAll(/\s/g, '');
+
+/**
+ * Says why clients can't have all these roots at once. OpenSSL tries only the first root with the
+ * issuer's name, unless key identifiers rule that one out (build_chain() in x509_vfy.c).
+ */
+export function clashIn(roots: string): string | undefined {
+  const all = parsed(roots);
+  const clashing = all.find((one) =>
+    all.some(
+      (other) =>
+        subjectOf(one) === subjectOf(other) &&
+        !one.raw.equals(other.raw) &&
+        !(namesItsKey(one) && namesItsKey(other) && !one.publicKey.equals(other.publicKey)),
+    ),
+  );
+  return (
+    clashing &&
+    `clients can't tell two root certificates with the subject "${clashing.subject?.replaceAll('\n', ', ') ?? ''}" apart (use one of them everywhere, or give each its own subject)`
+  );
+}
+
+/**
+ * Writes the roots that the checks of the hosts have found into `after`, so that a new certificate
+ * is verified from the start. Servers that are not verified now have to be asked first.
+ * @throws `setting-refused`
+ */
+export function trustFromStart(
+  before: ClusterSpec | null,
+  after: ClusterSpec,
+  checks: readonly HostCheck[],
+): void {
+  const found = checks.flatMap(({ roots = [] }) => roots);
+  for (const group of Object.values(after.groups)) {
+    const [old, file] = [before?.groups[group.name], group.settings['ssl_cert_file']];
+    const roots = withRoots(
+      '',
+      found.flatMap((one) => (one.group === group.name ? one.root : [])),
+    );
+    const clash = roots === '' ? undefined : clashIn(found.map(({ root }) => root).join(''));
+    if (clash !== undefined)
+      throw new PgorbitError(
+        'setting-refused',
+        `the certificate ${file} can't be verified: ${clash}`,
+        {
+          hint: '`verify_tls: false` in the group accepts any certificate',
+        },
+      );
+    if (roots === '' || (old && (!isVerified(old) || old.settings['ssl_cert_file'] === file)))
+      continue;
+    const former = old === undefined ? '' : serverRoots(old);
+    group.authorities = {
+      [file!]: roots,
+      ...(former !== '' && clashIn(`${roots}${former}`) === undefined && { [FORMER_FILE]: former }),
+    };
+  }
+}

@@ -9,6 +9,8 @@ import { stopAgent } from '../../common/process/launch.ts';
 import { preloadSigner } from '../../common/identity/signer.ts';
 import { refuseTrustingRules } from '../../decide/cluster/pgbouncer.ts';
 import { engineOfCluster, recordEngine } from '../../engine/builds/chosen.ts';
+import { trustFromStart } from '../../common/identity/own-root.ts';
+import { refuseOpenMembers } from '../../manifest/access.ts';
 import { notesOn } from '../../manifest/notes.ts';
 import type { ClusterSpec, SecretsDocument } from '../../model/spec.ts';
 import { allEnded } from '../../system/all-ended.ts';
@@ -78,8 +80,10 @@ export async function checkHere(
   // Nobody can edit the manifest of a promoted member before it is in force.
   const isInherited = seed?.clusterId !== undefined;
   if (before === null && !isInherited) refuseTrustingRules(null, spec);
+  // A rescue goes on, and its groups are degraded.
+  if (before === null && !isInherited && seed?.origin === undefined) refuseOpenMembers(null, spec);
   const hosts = Object.keys(spec.hosts).filter((host) => !remote.includes(host));
-  const { problems, notes, major } = await checkMachine({
+  const checked = await checkMachine({
     home: control.home,
     clusterId: present.file?.clusterId ?? seed?.clusterId ?? null,
     origin: before === null ? (seed?.origin ?? spec.standbyOf) : undefined,
@@ -95,8 +99,10 @@ export async function checkHere(
       ({ path }) => path,
     ),
   });
+  const { problems, notes, major } = checked;
   refuseAll(problems);
   if (before === null) {
+    trustFromStart(null, spec, [checked]);
     await takeOver?.check();
     await checkFounding(control, spec, major!);
     // Pin the major version, so that all hosts keep using it even if a newer one is installed later.

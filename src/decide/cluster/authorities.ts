@@ -1,6 +1,6 @@
 /** Which certificates of the user's are verified, and with which roots. Pure. */
 import { plannedProxies } from '../../contract/proxies.ts';
-import { serverTls } from '../../engine/server-tls.ts';
+import { FORMER_FILE, serverTls } from '../../engine/server-tls.ts';
 import { hostsOf } from '../../manifest/routers.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
 import { isLocal } from '../../wire/remote-tls.ts';
@@ -38,7 +38,10 @@ export const withAuthorities = (
   groups: Object.fromEntries(
     Object.values(spec.groups).map((stored) => {
       const { authorities: _, ...group } = stored;
-      const found = ownCertificates(spec, group).flatMap(({ file }) => {
+      const files = ownCertificates(spec, group).flatMap(({ file, isOfServers }) =>
+        isOfServers ? [file, FORMER_FILE] : file,
+      );
+      const found = files.flatMap((file) => {
         const roots = rootsOf(group.name, file);
         return roots === undefined ? [] : [[file, roots] as const];
       });
@@ -48,6 +51,9 @@ export const withAuthorities = (
   ),
 });
 
-/** A certificate stays verified through every change that keeps its file. */
+/** A certificate keeps its roots through every change that keeps its file. */
 export const keepAuthorities = (before: ClusterSpec | undefined, after: ClusterSpec): ClusterSpec =>
-  withAuthorities(after, (group, file) => before?.groups[group]?.authorities?.[file]);
+  withAuthorities(after, (group, file) => {
+    const [old, given] = [before, after].map((spec) => spec?.groups[group]?.authorities?.[file]);
+    return file === FORMER_FILE ? (given ?? old) : (old ?? given);
+  });

@@ -1,5 +1,5 @@
 /** Compares the spec in force with the one that is wanted. Pure. */
-import { tightened } from '../../manifest/access.ts';
+import { refuseOpenMembers, tightened } from '../../manifest/access.ts';
 import { withoutEarlyQuorum } from './commit.ts';
 import type { AgentAddress } from '../../model/agents.ts';
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
@@ -33,6 +33,7 @@ export function compareSpecs(
   refuseRemovedPrimary(after, primaries);
   refuseDoubtfulZone(before, after);
   if (before !== null) refuseTrustingRules(before, after);
+  if (before !== null) refuseOpenMembers(before, after);
   for (const host of Object.keys(after.hosts))
     if (before?.hosts[host] === undefined) refuseReserved(host, 'host');
   if (before !== null && status !== null) requireKnownKeys(before, after, status.agents);

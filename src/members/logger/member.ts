@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { PgorbitError } from '../../system/errors.ts';
 import type { LoggerStatus } from '../../wal/logger/logger.ts';
 import { MemberBase, newMarker } from '../base.ts';
-import type { MemberEnvironment, Orders } from '../orders.ts';
+import { remoteTlsTo, type MemberEnvironment, type Orders } from '../orders.ts';
 import { holdingOf, type Place } from '../../common/place.ts';
 import { requireSource } from '../require-source.ts';
 import type { Endpoint } from '../../model/record.ts';
@@ -29,6 +29,9 @@ export type LoggerEnvironment = Pick<
  * its disk, and is asked again in the next round.
  */
 const STATUS_MS = 2_000;
+
+const demandsOf = (orders: Orders): string =>
+  JSON.stringify([remoteTlsTo(orders, orders.goal.kind === 'follow' ? orders.goal.upstream : {})]);
 
 export class LoggerMember extends MemberBase<LoggerEnvironment> {
   process: LoggerProcess | null = null;
@@ -97,7 +100,7 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
           }
         : null;
     const runtime = await machine.readRuntime(place.homeDir).catch(ifRuntimeDamaged(orders.record));
-    const demands = JSON.stringify([orders.tls?.remote]);
+    const demands = demandsOf(orders);
     const upstream =
       (this.#demanded ?? demands) === demands ? (this.status?.upstream ?? null) : null;
     return {
@@ -264,9 +267,9 @@ export class LoggerMember extends MemberBase<LoggerEnvironment> {
       applicationName: goal.name,
       slot: goal.slot,
       term,
-      remoteTls: this.orders.tls?.remote,
+      remoteTls: remoteTlsTo(this.orders, goal.upstream),
     });
-    this.#demanded = JSON.stringify([this.orders.tls?.remote]);
+    this.#demanded = demandsOf(this.orders);
   }
 
   async #promise(): Promise<void> {

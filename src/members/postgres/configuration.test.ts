@@ -25,6 +25,7 @@ const input = (patch: Partial<ConfigurationInput> = {}): ConfigurationInput => (
     nodeKey: '/home/node.key',
     sourceAuthorities: '/home/source.crt',
     sourceIdentity: '/home/source.key',
+    siteAuthorities: '/home/site.crt',
     routerAuthority: '/home/routers.crt',
     address: '/home/pgorbit-address.conf',
     passfile: '/home/replication.pass',

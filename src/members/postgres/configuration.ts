@@ -48,6 +48,8 @@ export interface ConfigurationInput {
   tls: { serves: boolean } | null;
   /** Whether `files.authorities` has the roots of a certificate that `settings` name. */
   verifies?: boolean;
+  /** Whether `files.siteAuthorities` has those of the other site's servers. */
+  verifiesSite?: boolean;
   restoreCommand: string;
   /** Whether commits in this group wait for a majority of the voters. */
   quorum: boolean;
@@ -187,12 +189,14 @@ export const keepsLogicalSlots = (input: Pick<ConfigurationInput, 'major' | 'set
  * only on request ("SSL Support").
  * Without `sslmode`, libpq uses TLS if the server offers it.
  */
-function sslMode({ settings, files, verifies }: ConfigurationInput): Record<string, string> {
-  const kind = serverTls(settings);
+function sslMode(input: ConfigurationInput, site?: string): Record<string, string> {
+  const kind = serverTls(input.settings);
   if (kind === 'off') return {};
-  return kind === 'own' && verifies !== true
-    ? { sslmode: 'require' }
-    : { sslmode: 'verify-full', sslrootcert: files.authorities };
+  const [verifies, sslrootcert] =
+    site === undefined
+      ? [kind === 'cluster' || input.verifies, input.files.authorities]
+      : [input.verifiesSite, input.files.siteAuthorities];
+  return verifies === true ? { sslmode: 'verify-full', sslrootcert } : { sslmode: 'require' };
 }
 
 /**
@@ -230,8 +234,7 @@ const protection = (
   { address, site }: Endpoint,
 ): Record<string, string> => ({
   ...(input.tls !== null && needsCertificate(address, input.major)
-    ? // The roots of the other site's own certificate are not known here.
-      sslMode(site === undefined ? input : { ...input, verifies: false })
+    ? sslMode(input, site)
     : input.trustsRouters === true && { sslmode: 'disable' }),
   // Otherwise a process that takes the port of a stopped upstream could ask for the password.
   ...(hasRequireAuth(input.major) ? { require_auth: 'scram-sha-256' } : {}),

@@ -11,6 +11,7 @@ import type { MemberFolder } from './folder.ts';
 import type { Basics } from '../base.ts';
 import type { SqlTarget } from '../../engine/sql.ts';
 import { READING } from './top/sessions.ts';
+import { remoteTlsTo } from '../orders.ts';
 
 /** SQLSTATE invalid_password ("PostgreSQL Error Codes"). */
 const WRONG_PASSWORD = '28P01';
@@ -163,7 +164,7 @@ export class Connections {
       database:
         (database === 'postgres' && environment.secrets.adoption?.server.database) || database,
       major: isSuperuser ? major : undefined,
-      remoteTls: source ? undefined : orders.tls?.remote,
+      remoteTls: source ? undefined : remoteTlsTo(orders, endpoint),
       plain,
       // See admitsRoot(). A server keeps that rule until the agent has logged in to reload it.
       ...(orders.ceph &&

@@ -9,6 +9,7 @@ import type { CredentialFiles } from './source.ts';
 export const credentialFiles = (home: string): CredentialFiles => ({
   passfile: join(home, 'replication.pass'),
   authorities: join(home, 'root.crt'),
+  siteAuthorities: join(home, 'site.crt'),
   certificate: join(home, 'server.crt'),
   key: join(home, 'server.key'),
   nodeCertificate: join(home, 'node.crt'),

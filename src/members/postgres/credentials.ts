@@ -20,6 +20,7 @@ export function ownCredentials({ environment, orders }: Basics): Partial<Credent
   const { user, password } = environment.secrets.replication;
   const escape = (text: string): string => text.replaceAll(/[\\:]/g, '\\$&');
   const node = orders.spec.usesCitus && nodeCertificate(environment.secrets);
+  const site = orders.tls?.site;
   return {
     ...(node && { nodeKey: node.key, nodeCertificate: node.cert }),
     ...(knowsRouters(orders) && {
@@ -29,6 +30,7 @@ export function ownCredentials({ environment, orders }: Basics): Partial<Credent
     // libpq's format ("The Password File"). The entry applies to every server.
     passfile: `*:*:*:${escape(user)}:${escape(password)}\n`,
     ...(orders.tls === undefined ? {} : { authorities: orders.tls.ca }),
+    ...(site && 'ca' in site && { siteAuthorities: site.ca }),
     ...(orders.tls?.server == null
       ? {}
       : { key: orders.tls.server.key, certificate: orders.tls.server.cert }),

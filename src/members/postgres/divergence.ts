@@ -11,6 +11,7 @@ import { formatLsn, parseLsn } from '../../system/lsn.ts';
 import type { Lineage } from './lineage.ts';
 import type { Member } from './member.ts';
 import { sourceAt } from './source.ts';
+import { remoteTlsTo } from '../orders.ts';
 
 /** A standby that has only just got its upstream needs a moment to connect. */
 const FIRST_ASK_MS = 1_000;
@@ -125,7 +126,7 @@ export class DivergenceWatch {
       host: upstream.address,
       port: upstream.port,
       ...environment.secrets.replication,
-      ...(source ? foreignTarget(source) : { remoteTls: orders.tls?.remote }),
+      ...(source ? foreignTarget(source) : { remoteTls: remoteTlsTo(orders, upstream) }),
     });
     // A new copy may not have its history file yet.
     const forks =

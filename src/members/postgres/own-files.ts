@@ -3,7 +3,7 @@ import type { Configuration } from '../../engine/data-directory.ts';
 import { renderHba, renderIdent, ROOT_MAP } from '../../engine/hba.ts';
 import { resetNotes } from '../../engine/resets.ts';
 import { hasProxy, needsCoordinator } from '../../engine/routed-rules.ts';
-import { isVerified, trustsRouters } from '../../engine/server-tls.ts';
+import { trustsRouters } from '../../engine/server-tls.ts';
 import type { Goal } from '../../model/record.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
 import { traitsOf, walRootOf } from '../../model/storage.ts';
@@ -38,7 +38,8 @@ export function ownSettings(
     source: environment.secrets.adoption?.server,
     files: credentialFiles(home),
     tls: orders.tls === undefined ? null : { serves: orders.tls.server !== null },
-    verifies: isVerified(orders.spec),
+    verifies: 'ca' in (orders.tls?.remote ?? {}),
+    verifiesSite: 'ca' in (orders.tls?.site ?? {}),
     // On local storage there is no other member's WAL to restore. PostgreSQL would nevertheless run
     // the command several times in each promotion, and whenever it waits for WAL.
     restoreCommand: traitsOf(place).readsLeftWal ? restoreCommand(home) : '',

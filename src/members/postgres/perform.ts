@@ -31,6 +31,7 @@ import { install, installViews } from './views/install.ts';
 import { ifRuntimeDamaged } from './runtime.ts';
 import { dropSlot } from './slots.ts';
 import { supersededSlots } from './user-slots.ts';
+import { remoteTlsTo } from '../orders.ts';
 
 export interface Attached extends AttachTimes {
   /** When the copy of the data was complete, according to the member's clock. */
@@ -260,10 +261,16 @@ async function replaceDamagedRuntime({ environment: { machine }, place }: Member
  * Creates this member's slot if its upstream is a logger. A logger has no such slot after it was
  * reinitialized, or if the member has not followed it before.
  */
-async function holdAtLogger({ orders: { goal, tls }, environment }: Member): Promise<void> {
+async function holdAtLogger({ orders, environment }: Member): Promise<void> {
+  const { goal } = orders;
   const { replication } = environment.secrets;
   if (goal.kind === 'follow' && goal.makesSlot === true)
-    await environment.machine.makeLoggerSlot(goal.upstream, goal.slot, replication, tls?.remote);
+    await environment.machine.makeLoggerSlot(
+      goal.upstream,
+      goal.slot,
+      replication,
+      remoteTlsTo(orders, goal.upstream),
+    );
 }
 
 /** False if the data of a primary were replaced by earlier ones after the agent had verified them. */

@@ -42,6 +42,8 @@ export interface CredentialFiles {
   passfile: string;
   /** The certificate authorities that an upstream's certificate is checked against. */
   authorities: string;
+  /** The same for an upstream on the other site. */
+  siteAuthorities: string;
   certificate: string;
   key: string;
   /** The certificate with which Citus nodes authenticate to each other. */

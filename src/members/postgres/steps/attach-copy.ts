@@ -10,6 +10,7 @@ import { hasCode, PgorbitError, toReport } from '../../../system/errors.ts';
 import type { Member } from '../member.ts';
 import { sourceAt } from '../source.ts';
 import { makeSlotOn, type AttachOrder, type AttachTimes } from './attach.ts';
+import { remoteTlsTo } from '../../orders.ts';
 
 export async function attachByCopy(
   member: Member,
@@ -18,13 +19,18 @@ export async function attachByCopy(
 ): Promise<AttachTimes> {
   const { place, environment } = member;
   const { machine, volume } = environment;
-  const remoteTls = member.orders.tls?.remote;
   const { upstream, slot, name } = order.goal;
   const source = order.goal.base ?? upstream;
+  const remoteTls = remoteTlsTo(member.orders, source);
   const foreign = sourceAt(environment.secrets, source);
   await member.folder.prepareHome();
   if (order.goal.makesSlot === true)
-    await machine.makeLoggerSlot(upstream, slot, environment.secrets.replication, remoteTls);
+    await machine.makeLoggerSlot(
+      upstream,
+      slot,
+      environment.secrets.replication,
+      remoteTlsTo(member.orders, upstream),
+    );
   else await makeSlotOn(member, upstream, slot);
   await member.storage.create(member.folder.marker(0, order.term));
   member.nowDoing(`waiting for a ${order.checkpoint} checkpoint of ${source.member}`);
