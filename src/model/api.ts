@@ -194,6 +194,8 @@ const memberStatus = object({
   /** False if the manifest says so, and absent otherwise. */
   promote: optional(described(boolean, 'false if it never becomes the primary')),
   reads: optional(described(boolean, 'false if it gets no reads')),
+  /** Present while it gets no reads, because it sorts text in another order than others do. */
+  missesRows: flag,
   diskFreeBytes: optional(described(number, 'on the disk of its data, if that is known')),
   disk: optional(
     described(memberDisks, 'the file systems of its data and, with `wal`, of its WAL'),

@@ -224,6 +224,8 @@ export const memberReport = object({
    */
   reloads: optional(number),
   problems: list(memberProblem),
+  /** Present if the last look at all databases has found no index with another sort order. */
+  sortsAsRecorded: flag,
   /** Absent while it is not known. */
   disk: orUndefined(diskReport),
   /** What this member has found when it last copied another one. */

@@ -79,13 +79,9 @@ describe('the checks that pass', () => {
     expect(passed(viewOf('n2', { record: null, report: null, status: null }))).toBe('/liveness');
   });
 
-  it('on a replica with another sort order, unless the primary has it too', () => {
-    const problems: MemberReport['problems'] = [
-      { code: 'sort-order-changed', level: 'warning', message: '', hint: '', since: '' },
-    ];
-    expect(passes(viewOf('n2', {}, { problems }), '/replica')).toBe(false);
-    const status = groupStatus('main', [memberStatus('n1', { role: 'primary', problems })]);
-    expect(passes(viewOf('n2', { status }, { problems }), '/replica')).toBe(true);
+  it('on a replica that can miss rows', () => {
+    const status = groupStatus('main', [memberStatus('n2', { missesRows: true })]);
+    expect(passed(viewOf('n2', { status }))).not.toContain('/replica');
   });
 
   it('on a replica that is to get no reads, or is about to get new data', () => {

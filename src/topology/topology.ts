@@ -2,7 +2,6 @@
  * The topology: the facts about the cluster that a router needs to send clients to the right
  * server. An agent derives it from the cluster's documents. Pure.
  */
-import { missesRows } from '../model/sort-order.ts';
 import type { GroupTopology, Topology } from '../contract/topology.ts';
 import type { ClusterDocument, StatusDocument } from '../model/api.ts';
 import { beingRecloned, type GroupRecord, type MemberRecord } from '../model/record.ts';
@@ -75,10 +74,7 @@ function groupOf(
   const reads = ({ name, host, joined }: MemberRecord): boolean =>
     (name === primary || !status?.agents.some((agent) => agent.host === host && agent.stopping)) &&
     wanted?.[name]?.reads !== false &&
-    !missesRows(
-      seen.find((one) => one.name === name),
-      { problems },
-    ) &&
+    (name === primary || !seen.some((one) => one.name === name && one.missesRows)) &&
     name !== beingRecloned(record) &&
     !isUpgrading &&
     (joined || restores === undefined);

@@ -2,6 +2,7 @@
  * Builds the document that `pgorbit status` shows from the cluster's documents and the agents'
  * reports. Pure.
  */
+import { missesRows } from '../../model/sort-order.ts';
 import { plannedProxies, type Proxy } from '../../contract/proxies.ts';
 import { hostsOf } from '../../manifest/routers.ts';
 import type {
@@ -291,6 +292,9 @@ function memberStatus(
     ...(report?.derivedSettings && { derivedSettings: report.derivedSettings }),
     ...((report?.reloads ?? Infinity) < member.reloads && { reloading: true }),
     ...(report?.unchecked && { unchecked: true }),
+    ...(missesRows(report, primary, Object.keys(record.members).map(reportOf)) && {
+      missesRows: true,
+    }),
     release: report?.release ?? null,
     problems: [...(report?.problems ?? []), ...damageProblems(record, member)],
     error: isPast ? null : (report?.error ?? null),

@@ -13,7 +13,7 @@ import {
   type Context,
   type Rule,
 } from './context.ts';
-import { missesRows } from '../../model/sort-order.ts';
+import { isResorted } from '../../model/sort-order.ts';
 import { isDamaged } from './damage.ts';
 import { finish } from './finish.ts';
 import { startPromotionAcceptingLoss, startPromotion } from './promotion.ts';
@@ -95,7 +95,7 @@ function prefer(context: Context): boolean {
     record.primary === null ||
     record.primary === wish ||
     isDamaged(context, wish) ||
-    missesRows(context.report(wish), context.report(record.primary)) ||
+    (isResorted(context.report(wish)) && !isResorted(context.report(record.primary))) ||
     record.promotion !== null ||
     record.operation !== null
   )

@@ -164,6 +164,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
     const { meter, inspector } = member.observer;
     if (report.ready) report.activity = meter.activity(member.now(), inspector.longWaits);
     if (this.#firstQuorum.isPending((this.seenUnder ?? member.orders).goal)) report.change = null;
+    if (this.#sortOrder.isAsRecorded) report.sortsAsRecorded = true;
     if (member.observer.crash !== null) report.crash = member.observer.crash;
     if (report.ready && member.observer.problems.isUnchecked) report.unchecked = true;
     if (member.memory.unlogged.length > 0) report.unlogged = member.memory.unlogged;

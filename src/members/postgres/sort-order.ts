@@ -14,6 +14,8 @@ const PAUSE_FACTOR = 30;
 export class SortOrder {
   /** They outlast a restart of the server, until the next look has ended. */
   problems: MemberProblem[] = [];
+  /** Whether a look has ended without a finding. It outlasts a restart, too. */
+  isAsRecorded = false;
   readonly #member: Member;
   #run: { pid: number; abort: AbortController } | null = null;
 
@@ -59,7 +61,8 @@ export class SortOrder {
 
   #note(text: { message: string; hint: string } | null): void {
     const [before] = this.problems;
-    if (before?.message === text?.message) return;
+    if (text === null ? this.isAsRecorded : before?.message === text.message) return;
+    this.isAsRecorded = text === null;
     const since = before?.since ?? new Date().toISOString();
     this.problems =
       text === null ? [] : [{ ...text, code: 'sort-order-changed', level: 'warning', since }];

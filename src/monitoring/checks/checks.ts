@@ -1,7 +1,6 @@
 /** Patroni's health checks: whether a member passes the check at a path. Pure. */
 import { refusesLogins, writeObstacle } from '../../model/writes.ts';
 import { beingRecloned } from '../../model/record.ts';
-import { missesRows } from '../../model/sort-order.ts';
 import {
   isAlive,
   isInQuorum,
@@ -51,10 +50,7 @@ const replica: Check = (view, query) => {
     name !== beingRecloned(record) &&
     report.incarnation === member.incarnation &&
     spec.members[name]?.reads !== false &&
-    !missesRows(
-      report,
-      view.status?.members.find(({ role }) => role === 'primary'),
-    ) &&
+    !view.status?.members.some((one) => one.name === name && one.missesRows) &&
     (lag === null || lagOf(view, report, 'lsn') <= lag) &&
     (state === null || (state === 'streaming' && report.streamingFrom !== null))
   );
