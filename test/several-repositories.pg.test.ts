@@ -125,11 +125,20 @@ test('`latest` does without a repository that is away only if the source vouches
   await restorable(a, b);
   await takeAway(a);
   expect(await restored('vouched')).toEqual([b, '1']);
-  await cluster.must('down');
-  expect(await cluster.cli('restore', '--as', 'doubted')).toMatchObject({
+  const inPlace = ['restore', '--in-place', '--delta', '--yes'];
+  expect(await cluster.must(...inPlace)).toMatchObject({ repository: b });
+  await restorable(b);
+  await cluster.must('stop', 'n1', '--force');
+  const refusal = {
     code: 3,
     stderr: expect.stringContaining(`may leave later commits behind: ${a} is left out`),
-  });
+  };
+  expect(await cluster.cli('branch', 'create', 'doubted', '--at', 'latest')).toMatchObject(refusal);
+  expect(await cluster.cli(...inPlace)).toMatchObject(refusal);
+  expect(await cluster.must(...inPlace, '--accept-loss')).toMatchObject({ repository: b });
+  await restorable(b);
+  await cluster.must('down');
+  expect(await cluster.cli('restore', '--as', 'doubted')).toMatchObject(refusal);
   expect(await restored('accepted', '--accept-loss')).toEqual([b, '1']);
 }, 400_000);
 

@@ -64,6 +64,8 @@ const FEATURES = {
   'default-schedule': '0.7.0',
   /** Members are closed, `require_tls` precedes the rules, and own certificates are verified. */
   'strict-access': '0.7.0',
+  /** A restore in place to `latest` is refused if another repository may have later commits. */
+  'doubted-restores': '0.7.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

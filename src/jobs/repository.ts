@@ -69,11 +69,15 @@ export function archiveAt(
   cwd: string,
   group?: string,
 ): ArchiveSettings | undefined {
-  const plain = (name: string): string =>
-    isS3(name) ? name.replace(/\/+$/, '') : resolve(cwd, name);
   return [spec.groups[group ?? ''], ...Object.values(spec.groups)]
     .flatMap(archivesOf)
-    .find(({ to }) => plain(to) === plain(where));
+    .find(({ to }) => isSamePlace(to, where, cwd));
+}
+
+export function isSamePlace(a: string, b: string, cwd: string): boolean {
+  const plain = (name: string): string =>
+    isS3(name) ? name.replace(/\/+$/, '') : resolve(cwd, name);
+  return plain(a) === plain(b);
 }
 
 /**

@@ -207,6 +207,11 @@ export const restoreAction = z.discriminatedUnion('do', [
         .min(1)
         .max(MOST_REPOSITORIES)
         .exactOptional(),
+      sufficient: z
+        .array(z.string().max(4096))
+        .max(MOST_REPOSITORIES)
+        .exactOptional()
+        .describe('those of `among` that may be used although another may have later commits'),
       backup: name,
       target: name,
       timeline: z.int().min(1).exactOptional(),

@@ -32,6 +32,8 @@ const restoreSource = variants({
     repository: text,
     /** If present, the first of these that reaches the target is used instead. */
     among: optional(list(namedRepository)),
+    /** Those of them that may be used for `latest` although another one may have later commits. */
+    sufficient: optional(texts),
     /** A label, or `latest`. */
     backup: text,
     /** As for `restore --at`. A time includes its zone. */

@@ -9,7 +9,7 @@ import { whyNoDelta, whyNotInPlace } from '../../decide/cluster/restore.ts';
 import type { GroupStatus, StatusDocument } from '../../model/api.ts';
 import type { PreparedData, RestoreAction } from '../../model/restore.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
-import { requireRelease } from '../../contract/release.ts';
+import { lacking, requireRelease } from '../../contract/release.ts';
 import { type Cluster, withCluster } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import { checkedStatus, waitFor } from '../observe/wait.ts';
@@ -29,7 +29,7 @@ export interface InPlaceOptions extends StoredOptions {
   jobs?: number;
   /** Overwrites the files that differ from the backup, and keeps no former data. */
   delta?: boolean;
-  /** Restores to `latest` even if the archive lacks commits of the primary. */
+  /** Restores to `latest` even if the archive lacks commits of the primary, or of another repository. */
   acceptLoss?: boolean;
 }
 
@@ -96,19 +96,21 @@ export function restoreInPlace(
         : 'the present data are kept aside until `pgorbit restore --discard`',
       ...aboutWorkers(spec.groups[name]!),
     ]);
-    if (action.do === 'begin' && isPresent(wanted!.target)) {
+    if (action.do === 'begin' && wanted!.target.kind === 'latest') {
       const { repository, among } = action.source;
-      const archives = (among?.map(({ to }) => to) ?? [repository]).flatMap(
-        (where) => archiveAt(spec, where, control.cwd, name) ?? [],
-      );
-      await awaitArchived(control, cluster, name, archives, options.acceptLoss === true);
+      const acceptsLoss = options.acceptLoss === true;
+      const places = among?.map(({ to }) => to) ?? [repository];
+      const archives = places.flatMap((where) => archiveAt(spec, where, control.cwd, name) ?? []);
+      const complete =
+        wanted!.target.timeline === undefined
+          ? await awaitArchived(control, cluster, name, archives, acceptsLoss)
+          : [];
+      if (among && lacking(before.agents, 'doubted-restores').length === 0)
+        action.source.sufficient = acceptsLoss ? places : complete;
     }
     return carryOut(control, cluster, name, action);
   });
 }
-
-const isPresent = ({ kind, timeline }: Target): boolean =>
-  kind === 'latest' && timeline === undefined;
 
 function sourceOf(
   { cwd }: Control,

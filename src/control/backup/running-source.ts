@@ -45,7 +45,16 @@ export async function awaitSource(
     const archive = archiveAt(spec, system.store.where, control.cwd, info.group);
     // The backups from before a major upgrade end with it.
     if (archive === undefined || major !== info.major) return null;
-    return awaitArchived(control, cluster, info.group, [archive], acceptsLoss, parts.length > 1);
+    const needsMark = parts.length > 1;
+    const complete = await awaitArchived(
+      control,
+      cluster,
+      info.group,
+      [archive],
+      acceptsLoss,
+      needsMark,
+    );
+    return complete.length > 0;
   };
   const answer = await withNamedCluster(control, info.cluster, ask).catch((error: unknown) => {
     if (hasCode(error, 'unsafe') || control.signal.aborted) throw error;
@@ -82,8 +91,9 @@ async function hasArchiver(system: SystemFolder): Promise<boolean> {
 }
 
 /**
- * Waits until one of these archives has all that the group's primary has flushed by now. Returns false
- * at once without a primary. Throws `unsafe` if that takes too long, or only warns with `acceptsLoss`.
+ * Waits until one of these archives has all that the group's primary has flushed by now, and returns
+ * those that have; at once none without a primary. Throws `unsafe` if that takes too long, or only
+ * warns with `acceptsLoss`.
  * @param needsMark whether the group is a gtm that is restored with its datanodes
  */
 export async function awaitArchived(
@@ -93,14 +103,16 @@ export async function awaitArchived(
   archives: readonly ArchiveSettings[],
   acceptsLoss: boolean,
   needsMark = false,
-): Promise<boolean> {
+): Promise<string[]> {
   const { progress, signal } = control;
   let group = groupAmong((await cluster.status()).groups, name);
   const repositories = (): RepositoryStatus[] =>
     archives.flatMap(({ to }) => repositoryAt(group, to) ?? []);
   const present = repositories().length > 0 ? await presentOf(control, cluster, group) : null;
-  if (present === null) return false;
-  const isArchived = (): boolean => repositories().some((one) => has(one, present, needsMark));
+  if (present === null) return [];
+  const complete = (): string[] =>
+    repositories().flatMap((one) => (has(one, present, needsMark) ? one.archive.to : []));
+  const isArchived = (): boolean => complete().length > 0;
   const unmarked = (): string | null =>
     (needsMark && repositories()[0]?.backups?.marks?.problem) || null;
   const isSettled = async (): Promise<boolean> => {
@@ -112,7 +124,7 @@ export async function awaitArchived(
   await until(isSettled, flushMs + (needsMark ? MARKED_MS : ARCHIVED_MS), POLL_MS, signal);
   if (signal.aborted) throw new Interrupted();
   progress.done();
-  if (isArchived()) return true;
+  if (isArchived()) return complete();
   const cause = repositories()[0]?.archive.error?.message ?? unmarked();
   const message = `group ${name} of cluster ${cluster.name} runs, and may have commits that can't be restored from ${archives.map(({ to }) => to).join(' or ')} yet${cause === null ? '' : `: ${cause}`}`;
   if (!acceptsLoss)
@@ -120,7 +132,7 @@ export async function awaitArchived(
       hint: 'try again when `pgorbit status` shows that the archive has caught up; to go on without those commits, add --accept-loss, or name a target with --at',
     });
   progress.warn(message);
-  return false;
+  return [];
 }
 
 function has(

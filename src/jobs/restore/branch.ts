@@ -3,7 +3,7 @@ import { Copy, type CopyPlace } from '../../backup/copy/copy.ts';
 import { engineOfCluster } from '../../engine/builds/chosen.ts';
 import { postgresAccount } from '../../system/account.ts';
 import { restoreIfRoom } from './restore-copy.ts';
-import { chooseRestore } from './choose.ts';
+import { chooseRestore, refuseDoubts } from './choose.ts';
 import type { Control } from '../../common/control.ts';
 import type { EngineSpec } from '../../model/spec.ts';
 import type { StoredOptions } from '../stored.ts';
@@ -14,6 +14,8 @@ export interface RestoreJob {
   /** The name of the database system's folder in the repository. */
   cluster: string;
   target: string;
+  /** Whether each repository of `source` is known to have the primary's last commits. */
+  isConfirmed: boolean;
   engine: EngineSpec;
   /** Its folder exists, and is empty. */
   place: CopyPlace;
@@ -25,10 +27,13 @@ export interface Restored {
 }
 
 export async function restoreBranch(control: Control, job: RestoreJob): Promise<Restored> {
-  const { parts, target } = await chooseRestore(control, job.source, {
-    backup: 'latest',
-    to: job.target,
-  });
+  const chosen = await chooseRestore(control, job.source, { backup: 'latest', to: job.target });
+  if (!job.isConfirmed)
+    refuseDoubts(
+      [chosen],
+      'if a repository is away, bring it back; or leave --at out while the primary runs, or give it a time',
+    );
+  const { parts, target } = chosen;
   const backup = parts[0]!;
   const engine = await engineOfCluster(
     { ...job.engine, version: backup.info.major },

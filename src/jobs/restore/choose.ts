@@ -62,15 +62,16 @@ export interface Chosen {
 }
 
 /** Throws `unsafe` if one of them may lack commits that were archived. */
-export function refuseDoubts(chosen: readonly Chosen[]): void {
+export function refuseDoubts(
+  chosen: readonly Pick<Chosen, 'doubts'>[],
+  hint = 'if a repository is away, bring it back, or name the one to use with --repo; to go on without those commits, add --accept-loss, or name a target with --at',
+): void {
   const doubts = new Set(chosen.flatMap((one) => one.doubts ?? []));
   if (doubts.size > 0)
     throw new PgorbitError(
       'unsafe',
       `this restore may leave later commits behind: ${[...doubts].join('; ')}`,
-      {
-        hint: 'if a repository is away, bring it back, or name the one to use with --repo; to go on without those commits, add --accept-loss, or name a target with --at',
-      },
+      { hint },
     );
 }
 

@@ -23,8 +23,8 @@ import { PgorbitError } from '../../system/errors.ts';
 import { parseHistoryFileName } from '../../wal/history.ts';
 import type { Control, Progress } from '../../common/control.ts';
 import { formatBytes, formatMs } from '../../common/units.ts';
-import { repositoryOf } from '../repository.ts';
-import { chooseIn } from './choose.ts';
+import { isSamePlace, repositoryOf } from '../repository.ts';
+import { chooseIn, refuseDoubts } from './choose.ts';
 import { describeTarget, type Target } from '../../backup/restore/target.ts';
 import type { Engine } from '../../engine/find.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
@@ -157,15 +157,23 @@ export async function chooseSource(
       });
     return { system, ...(await chooseIn(control, system, source.backup, typed)) };
   };
-  const { repository, among, options } = source;
+  const { repository, among, sufficient = [], options } = source;
   if (among === undefined)
     return chooseThere(systemIn({ store: await repositoryOf(control, repository, options) }));
   const search = { ...aimOf(source.backup, source.target, source.timeline), systemIn };
-  return inFirstRepository(control, { ...options, among }, search, async (selected) => {
-    const chosen = await chooseThere(systemIn(selected));
-    await requireReach(control, chosen, chosen.target);
-    return chosen;
-  });
+  const found = await inFirstRepository(
+    control,
+    { ...options, among },
+    search,
+    async (selected, _, doubts) => {
+      const chosen = await chooseThere(systemIn(selected));
+      await requireReach(control, chosen, chosen.target);
+      return { ...chosen, doubts };
+    },
+  );
+  const { where } = found.system.store;
+  if (!sufficient.some((one) => isSamePlace(one, where, control.cwd))) refuseDoubts([found]);
+  return found;
 }
 
 /** restoreData(), with steps and the remaining time. */

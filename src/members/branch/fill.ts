@@ -145,7 +145,7 @@ export async function fill(
     systemIdentifier: source.record.systemIdentifier,
     madeAt: new Date().toISOString(),
   };
-  /** @param places the repositories that may be used; by default all */
+  /** @param places the repositories that have the last commits; by default all may be used */
   const restore = async (target: string, places?: string[]): Promise<Filled> => {
     await volume.createMember(copy.place.dir, marker);
     const job = {
@@ -153,6 +153,7 @@ export async function fill(
       source: choiceOf(source.spec, places),
       cluster: `${context.cluster}-${file.group}-${source.record.systemIdentifier}`,
       target,
+      isConfirmed: places !== undefined,
       engine: engineOf(context.documents().document.spec, source.record),
       place: copy.place,
     };
