@@ -132,6 +132,10 @@ describe.skipIf(skip)(`${name}`, { timeout: 600_000 }, () => {
       '--stop-command',
       'exit 7',
     );
+    await old.control('stop -m fast');
+    await refused(/would stay behind: feed\n/, 'adopt', '--finish');
+    await old.control('start');
+    await follows();
     await old.query("select pg_drop_replication_slot('feed')");
     await old.query(`create unlogged table "Cache" as select 1; create unlogged table empty (a serial, b serial);
       select nextval('empty_a_seq'); alter table "Cache" owner to pg_monitor, enable row level security, force row level security`);

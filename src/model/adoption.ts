@@ -114,6 +114,8 @@ export interface SourceAnswer {
   standbys: OtherStandby[];
   /** Whether commits on the source wait for this cluster. */
   waitsForUs: boolean;
+  /** Without the temporary ones. */
+  logicalSlots: string[];
   patroni: 'none' | 'paused' | 'active';
 }
 

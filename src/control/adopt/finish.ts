@@ -104,9 +104,10 @@ async function takeOver(
     });
   await patiently(control, () => cluster.call('POST /v1/adoption', { phase: 'finishing' }));
   try {
-    const runs = (await lookAtSource(control, cluster)).state === 'primary';
+    const seen = await lookAtSource(control, cluster);
+    const runs = seen.state === 'primary';
     if (runs) await prepareSource(control, cluster, adoption, request);
-    else await checkCopy(control, cluster, request);
+    else await checkCopy(control, cluster, { ...seen, where: origin.where }, request);
     const isHere = await isOnThisMachine(control, adoption);
     if (runs) await awaitRouters(control, cluster);
     progress.background = `This cluster accepts no writes yet. If ${origin.where} is stopped, run \`pgorbit adopt --finish\` again, or start it.`;

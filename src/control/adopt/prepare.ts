@@ -74,7 +74,7 @@ export async function prepareSource(
       const obstacle = allowed.acceptStandbys ? null : patroniObstacle(origin, answer);
       if (obstacle !== null) throw PgorbitError.fromReport(obstacle);
       await refusePrepared(sql, origin.where);
-      if (!allowed.discardSlots) await refuseSlots(sql, origin.where);
+      if (!allowed.discardSlots) refuseSlots(answer.logicalSlots, origin.where, 'stop the writers');
       if (!allowed.acceptChanges) await refuseChanges(sql, cluster, adoption);
       return answer;
     });
@@ -140,26 +140,34 @@ async function refusePrepared(sql: SqlSession, where: string): Promise<void> {
 }
 
 /** A consumer that creates its slot again would miss changes without noticing. */
-async function refuseSlots(sql: SqlSession, where: string): Promise<void> {
-  const rows = await sql.query<{ name: string }>(
-    "select slot_name as name from pg_replication_slots where slot_type = 'logical' and not temporary order by 1",
-  );
-  if (rows.length === 0) return;
+function refuseSlots(names: readonly string[], where: string, first: string): void {
+  if (names.length === 0) return;
   throw new PgorbitError(
     'unsafe',
-    `the logical replication slots of ${where} would stay behind: ${listed(rows.map(({ name }) => name))}`,
+    `the logical replication slots of ${where} would stay behind: ${listed(names)}`,
     {
-      hint: 'nothing was changed; stop the writers, let the consumers catch up, and add --discard-slots. Create the slots again before the applications write',
+      hint: `nothing was changed; ${first}, let the consumers catch up, and add --discard-slots. Create the slots again before the applications write`,
     },
   );
 }
 
-/** The source is stopped already, so only the copy's catalogs can be asked. */
+/**
+ * The source is stopped already, so only the copy's catalogs can be asked.
+ * @param source what the leading agent has last seen of it
+ */
 export async function checkCopy(
   control: Control,
   cluster: Cluster,
+  source: { where: string; logicalSlots?: string[] },
   allowed: Allowances,
 ): Promise<void> {
+  if (!allowed.discardSlots) {
+    if (source.logicalSlots === undefined)
+      control.progress.warn(
+        'the leading agent has not seen the old server run, so it may have logical replication slots, which stay behind',
+      );
+    else refuseSlots(source.logicalSlots, source.where, 'start it without writers if need be');
+  }
   const copyIn = ({ groups }: StatusDocument): MemberStatus | undefined =>
     groups[0]?.members.find(({ upstream, lsn }) => upstream?.startsWith('source/') && lsn !== null);
   const deadline = new Deadline(control, CATCH_UP_MS);

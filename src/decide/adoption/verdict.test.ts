@@ -30,6 +30,7 @@ function watched(story: readonly Happening[]): Watch {
       upstream: null,
       standbys: [],
       waitsForUs: false,
+      logicalSlots: [],
       patroni: 'none',
       ...one,
     };

@@ -20,11 +20,12 @@ select (select system_identifier::text from pg_control_system()) as system, r as
      from pg_stat_replication s join pg_stat_activity a using (pid)
      where a.datid is null and s.replay_lsn is not null and not starts_with(s.application_name, $1)) as standbys,
   exists (select from pg_stat_replication where starts_with(application_name, $1) and sync_priority > 0) as "waitsForUs",
+  array(select slot_name::text from pg_replication_slots where slot_type = 'logical' and not temporary order by 1) as "logicalSlots",
   pg_read_file('patroni.dynamic.json', 0, 1000000, true) as patroni,
   (select case when wal_status = 'lost' then 'lost' else 'kept' end from pg_replication_slots where slot_name = $1) as slot
 from pg_is_in_recovery() r`;
 
-interface Row extends Pick<SourceAnswer, 'isStandby' | 'upstream' | 'waitsForUs'> {
+interface Row extends Pick<SourceAnswer, 'isStandby' | 'upstream' | 'waitsForUs' | 'logicalSlots'> {
   system: string;
   timeline: number;
   lsn: string;

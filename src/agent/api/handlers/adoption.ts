@@ -7,14 +7,19 @@ import type { Handlers } from '../handler.ts';
 
 export const ADOPTION_HANDLERS = {
   'GET /v1/adoption/source': async ({ keeper, now, view, decider }) => {
-    const { sight, since } = await keeper.source.look();
+    const { sight, since, last } = await keeper.source.look();
     const spec = view.cluster?.document.spec;
     const routersRun = Object.values(spec?.groups ?? {}).every((group) =>
       proxyHosts(spec!, group, 'router').every(
         (host) => decider.router(group.name, host.name)?.ports,
       ),
     );
-    return { state: sight.state, forMs: now() - since, routersRun };
+    return {
+      state: sight.state,
+      forMs: now() - since,
+      routersRun,
+      ...(last && { logicalSlots: last.logicalSlots }),
+    };
   },
 
   'POST /v1/adoption': async ({ keeper: { source: keeper } }, { phase, source }) => {

@@ -18,6 +18,10 @@ export const lookAtSource = call({
     state: opaque<SourceState>('as in the status'),
     forMs: z.number().describe('how long it has had this state'),
     routersRun: z.boolean(),
+    logicalSlots: z
+      .array(z.string())
+      .exactOptional()
+      .describe('as in its last answer; absent if this agent has had none'),
   }),
 });
 
