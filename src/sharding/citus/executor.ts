@@ -14,6 +14,7 @@ import { ClientError } from '../../wire/server.ts';
 import { ALL_DEFINITIONS, CHANGED_DEFINITIONS } from '../catalog/extent.ts';
 import { takesSnapshot } from '../commit/snapshot.ts';
 import { keysOf, type Effects } from '../plan/analysis.ts';
+import { LOGIN_TRIGGER } from '../plan/inspect.ts';
 import { describe } from '../session/exchange.ts';
 import type { Context } from '../session/context.ts';
 import { Executor, type Engine, type Statement } from '../execute/executor.ts';
@@ -371,6 +372,7 @@ class CitusExecutor extends Executor {
     const text = request.sample ?? request.text;
     const { kind } = statement;
     const { transaction } = this.context;
+    if (kind === 'refused' && statement.error === LOGIN_TRIGGER) throw LOGIN_TRIGGER;
     if (kind === 'refused' && hidesModes(text, transaction.isReadOnly)) throw statement.error;
     if (this.#isEarly && transaction.snapshotMap !== null) {
       if (firstWord(request) === 'lock')

@@ -40,18 +40,14 @@ describeEngines([18], (engine, version) => {
   });
   afterAll(() => shards?.stop());
 
-  if (engine === 'postgres')
-    it('refuses a login trigger', async () => {
-      await client.query(
-        "create function greet() returns event_trigger language plpgsql as 'begin end'",
-      );
-      await expect(
-        client.query('create event trigger greet on login execute function greet()'),
-      ).rejects.toMatchObject({
-        code: '0A000',
-        message: expect.stringContaining('login triggers'),
-      });
-    });
+  it('refuses a login trigger with either engine', async () => {
+    await client.query(
+      "create function greet() returns event_trigger language plpgsql as 'begin end'",
+    );
+    await expect(
+      client.query('create event trigger greet on login execute function greet()'),
+    ).rejects.toMatchObject({ code: '0A000', message: expect.stringContaining('login triggers') });
+  });
 
   it.each(STATEMENTS)('%s', async (sql) => {
     const error = await client.query(`begin; ${sql}`).then(
