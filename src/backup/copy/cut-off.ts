@@ -44,7 +44,7 @@ export async function inEachDatabase(
   try {
     // The limit -2 marks a database whose DROP was interrupted.
     const databases = await own.query<Database & { name: string }>(
-      "select oid, datname as name, datallowconn as open from pg_database where datname <> 'template0' and datconnlimit <> -2 order by 1",
+      "select oid, datname as name, datallowconn as open from pg_database where datname <> 'template0' and datconnlimit <> -2 order by name",
       [],
       PATIENT,
     );
