@@ -10,7 +10,7 @@ export const sitting: Sitting = {
         { at: '--dry-run', shows: /CREATE DATABASE "shop" OWNER "app";/ },
         { at: '--format env', shows: /PGUSER=.?app/ },
         { at: '--format jdbc', shows: /jdbc:postgresql:/ },
-        { at: '--ca', shows: /TLS/ },
+        { at: '--ca', shows: /sslmode=verify-full/ },
         { at: '--generate', after: `query 'CREATE TABLE t ()' --user app --db shop` },
       ],
     },
