@@ -204,6 +204,24 @@ describeEngines(suiteVersions(18), (engine, version) => {
     expect(await value(await session(), draw)).toBeGreaterThan(2);
   });
 
+  it('reads no view that has taken the name of a sequence meanwhile', async () => {
+    const direct = await gtm.connect();
+    onTestFinished(() => direct.end());
+    await direct.query(`set citus.enable_ddl_propagation = off;
+      create schema one; create unlogged sequence one.s; select nextval('one.s'); create schema two;
+      create view two.s as select 1::int8 as last_value, true as is_called, 1 / (0 * random()) as log_cnt`);
+    const swap = 'alter schema one rename to three; alter schema two rename to one;';
+    await logAllSequences((database) => {
+      const sql = shards.primaries.gtm.connect(database);
+      return {
+        query: (text, ...rest) =>
+          sql.query(text.replace('one.s set logged;', `$& ${swap}`), ...rest),
+        close: () => sql.close(),
+      };
+    });
+    expect(await gtm.value('select log_cnt from three.s')).toBe('0');
+  });
+
   it
     .runIf(engine === 'citus')
     .each([

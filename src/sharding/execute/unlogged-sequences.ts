@@ -8,11 +8,16 @@ import { asOwn } from '../../engine/own-transaction.ts';
 import type { Backend } from '../../router/servers/backend.ts';
 import { databasesOf, within, type Connect } from '../catalog/servers.ts';
 
-/** SET LOGGED keeps the number of values that need no WAL record, although the new one covers none. */
+/**
+ * SET LOGGED keeps the number of values that need no WAL record, although the new one covers none, and
+ * setval() resets it. If a schema is renamed meanwhile, the name may lead to a view with its owner's code,
+ * or to another sequence. So the query uses the OID, and only if ALTER SEQUENCE has locked that sequence.
+ */
 const UNLOGGED = `
-select pg_catalog.format('alter sequence %1$s set logged;
-    select pg_catalog.setval(%1$L, last_value, is_called) from %1$s where log_cnt operator(pg_catalog.>) 0',
-  seqrelid::pg_catalog.regclass) as command
+select pg_catalog.format('alter sequence %s set logged;
+    select pg_catalog.setval(oid, drawn) from pg_catalog.pg_class, pg_catalog.pg_sequence_last_value(oid) as drawn
+    where oid operator(pg_catalog.=) %L and relpersistence operator(pg_catalog.=) ''p'' and drawn is not null',
+  seqrelid::pg_catalog.regclass, seqrelid) as command
 from pg_catalog.pg_sequence join pg_catalog.pg_class as c on c.oid operator(pg_catalog.=) seqrelid
 where relpersistence operator(pg_catalog.=) 'u'`;
 const OF_TRANSACTION = `${UNLOGGED}
