@@ -26,6 +26,7 @@ const BODIES = {
 const VIEWS: Record<string, string> = {
   sums: 'SELECT public.total() AS total',
   bumping: 'SELECT public.bump() AS bump FROM public.t',
+  kept: "SELECT n FROM public.t, public.relay WHERE op <> 'delete'",
   locking: 'SELECT n FROM public.t FOR UPDATE OF t',
   nested: 'SELECT n FROM public.locking',
 };
@@ -49,10 +50,12 @@ const tables: Names = {
   routines,
   named: (name) =>
     name === 'relay'
-      ? [{ definition: null, triggers: ['bump'] }]
-      : name in VIEWS
-        ? [{ definition: VIEWS[name]!, triggers: [] }]
-        : [],
+      ? [{ definition: null, triggers: ['bump'], truncateTriggers: [] }]
+      : name === 'watched'
+        ? [{ definition: null, triggers: [], truncateTriggers: ['bump'] }]
+        : name in VIEWS
+          ? [{ definition: VIEWS[name]!, triggers: [], truncateTriggers: [] }]
+          : [],
 };
 
 it.each([
@@ -73,6 +76,9 @@ it.each([
   ['select plain()', false],
   ['select polls()', false],
   ['select total(), pg_sleep(1)', true],
+  ["select from t, relay /*action='update'*/", true],
+  ['copy (select from t, relay) to stdout', true],
+  ['table kept', true],
   ['table sums', true],
   ['table bumping', false],
   ['table nested', false],
@@ -119,6 +125,9 @@ it.each([
   ['do $$ begin perform total(); commit; end $$', 'alone'],
   ['do $$ begin delete from own; commit and chain; end $$', 'alone'],
   ['do $$ begin delete from t; perform pgxc_use_two_phases(); commit; end $$', 'alone'],
+  ['do $$ begin truncate t; commit; end $$', 'refused'],
+  ['do $$ begin truncate watched; commit; end $$', 'refused'],
+  ['do $$ begin truncate own; commit; end $$', 'alone'],
   ['call batches()', 'refused'],
   ['call public.careful()', 'alone'],
   ['do $$ begin insert into relay values (1); commit; end $$', 'refused'],

@@ -39,7 +39,7 @@ function search(text: string, analysis: Analysis, tables: Names): boolean {
   });
   if (writes || analysis.kind === 'gtm') return false;
   const { routines } = tables;
-  const { bodies, views } = codeBehind(text, tables);
+  const { bodies, views } = codeBehind(text, tables, []);
   const all = [text, ...bodies, ...views];
   const isBuiltIn = (name: string): boolean =>
     routines.named(name).length === 0 && routines.isVolatile(name);

@@ -8,10 +8,10 @@ import { SqlText } from '../plan/sql-text.ts';
 import { tryParse, walk } from '../plan/tree.ts';
 
 export interface Names extends Pick<Tables, 'routines'> {
-  named(name: string): readonly Pick<Relation, 'definition' | 'triggers'>[];
+  named(name: string): readonly Pick<Relation, 'definition' | 'triggers' | 'truncateTriggers'>[];
 }
 
-export const CHANGES_ROWS = /\b(?:insert|update|delete|merge|copy)\b/i;
+export const CHANGES_ROWS = /\b(?:insert|update|delete|merge|copy|truncate)\b/i;
 
 export interface StoredCode {
   /** Without comments. */
@@ -20,13 +20,18 @@ export interface StoredCode {
   views: string[];
 }
 
-export function codeBehind(text: string, tables: Names): StoredCode {
+/** @param fired the functions of the triggers that `text` itself fires, if they are known */
+export function codeBehind(text: string, tables: Names, fired?: readonly string[]): StoredCode {
   const [bodies, views] = [new Set<string>(), new Set<string>()];
   const texts = new Set([text]);
   for (const one of texts) {
     const relations = [...new Set(wordsIn(one))].flatMap((word) => tables.named(word));
-    const triggers = CHANGES_ROWS.test(one) ? relations.flatMap((table) => table.triggers) : [];
-    for (const name of new Set([...callsIn(one), ...triggers]))
+    const triggers = [
+      ...(CHANGES_ROWS.test(one) ? relations.flatMap((table) => table.triggers) : []),
+      ...(/\btruncate\b/i.test(one) ? relations.flatMap((table) => table.truncateTriggers) : []),
+    ];
+    const known = one === text ? fired : views.has(one) ? [] : undefined;
+    for (const name of new Set([...callsIn(one), ...(known ?? triggers)]))
       for (const { body } of tables.routines.named(name)) bodies.add(withoutComments(body));
     for (const { definition } of relations) if (definition !== null) views.add(definition);
     for (const found of [...bodies, ...views]) texts.add(found);
