@@ -488,7 +488,7 @@ class CitusExecutor extends Executor {
     const { text } = request;
     const { kind } = statement;
     const definitions = refuseWrongAnswers(request.sample ?? text, statement, view.analyst);
-    for (const one of definitions) await refuseWrongDefinition(one.statement, context);
+    for (const one of definitions) await refuseWrongDefinition(one.statement, definitions, context);
     if (kind === 'routed' && statement.pins.length > 0)
       refuseSettingsOnShards(request.sample ?? text, view.analyst);
     if (kind === 'routed') return this.forward(GTM, request, true);

@@ -390,6 +390,9 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
       calling("perform max(set_config('app.n', n::text, false)) from t"),
       calling('with gone as (delete from t returning id) select count(*) into x from t'),
       calling(`select ${NULL_GROUPS} group by b.id`),
+      calling(`select ${NULL_GROUPS} where b.n is null and a.n = 0 group by b.id`),
+      calling('with gone as (delete from t returning id) select sum into x from total'),
+      calling('alter table r drop n; alter table r add if not exists n float8 default random()'),
       calling('delete from t where ctid = (select min(ctid) from t)'),
       calling("execute 'alter table r add drawn float8 default random()'"),
       [stored("perform set_config('app.n', k::text, false)"), 'select f(n) from t'],
@@ -423,9 +426,24 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
     `select ${NULL_GROUPS} where a.id = k + 1 group by b.id`,
     "select n into x from t where id = k; perform set_config('app.n', x::text, false)",
     'perform tableoid from own',
+    `select ${NULL_GROUPS} where b.n > 0 group by b.id`,
+    'with gone as (delete from r returning id) select sum into x from total',
+    'alter table r add if not exists n int default random()',
   ])('runs a function that Citus gets right: %s', async (code) => {
     const one = await session(stored(code));
     expect(await failure(one.query('select f()'))).toBeUndefined();
+  });
+
+  it('looks only into the triggers of the tables that a statement changes', async () => {
+    const one = await session(
+      'create table tags (id int)',
+      `create function tagged() returns trigger language plpgsql as 'begin perform tableoid from t; return new; end'`,
+      'create trigger tagged before insert on tags for each row execute function tagged()',
+      "select from tags /*action='update'*/",
+      'insert into own select id from tags',
+    );
+    for (const sql of ['insert into tags values (1)', 'copy tags from stdin'])
+      expect(await failure(one.query(sql))).toBe('0A000');
   });
 
   it('logs a sequence that a function creates', async () => {

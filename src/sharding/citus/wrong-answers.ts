@@ -1,6 +1,7 @@
 /** Refuses statements to which Citus 13 and 14 are known to give wrong answers without an error. */
 import type {
   A_Expr,
+  ColumnDef,
   ColumnRef,
   FuncCall,
   IndexElem,
@@ -9,6 +10,7 @@ import type {
   ResTarget,
   SelectStmt,
 } from 'libpg-query';
+import { quoteLiteral } from '../../engine/quote.ts';
 import { fullName, isReplicated } from '../catalog/tables.ts';
 import { valueOf, type Analysis } from '../plan/analysis.ts';
 import { computedColumns } from '../plan/definition-scope.ts';
@@ -17,7 +19,7 @@ import type { Context } from '../session/context.ts';
 import { functionsIn, inspect, type Scope } from '../plan/inspect.ts';
 import { GTM, notSupported } from '../nodes.ts';
 import { isUncorrelated } from '../plan/once.ts';
-import { isKey, levelOf, pinsOf, sourceOf } from '../plan/pins.ts';
+import { conjuncts, isKey, levelOf, pinsOf, sourceOf } from '../plan/pins.ts';
 import { SqlText } from '../plan/sql-text.ts';
 import { refuseSeenChanges } from '../plan/steps.ts';
 import { checkSystemColumns } from '../plan/system-columns.ts';
@@ -69,15 +71,18 @@ export function refuseWrongAnswers(
 
 function search(text: string, { kind }: Analysis, scope: Scope): Definition[] {
   if (kind === 'cluster') return [];
-  const { bodies, views } = codeBehind(text, scope.tables);
+  const named = codeBehind(text, scope.tables);
+  const hasCode = named.bodies.length + named.views.length > 0;
   const hasSubquery = kind !== 'routed' && /\b(?:from|table)\b|^\s*merge/i.test(text);
-  if (bodies.length + views.length === 0 && !hasSubquery && !SUSPECT.test(text)) return [];
+  if (!hasCode && !hasSubquery && !SUSPECT.test(text)) return [];
   const statement = tryParse(text);
   if (statement == null) return [];
   if (!RUNS.test(kindOf(statement))) return [{ text, statement }];
   if (kind === 'routed')
     for (const one of [statement, ...viewsIn(statement, scope)]) refuseTableOids(one, scope);
   else checkQuery(text, statement, scope);
+  const fired = inspect(statement, scope).targets.flatMap(({ triggers }) => triggers);
+  const { bodies } = 'DoStmt' in statement ? named : codeBehind(text, scope.tables, fired);
   const definitions: Definition[] = [];
   for (const one of ('DoStmt' in statement ? [text, ...bodies] : bodies).flatMap(statementsIn)) {
     const tree = parseStatement(one);
@@ -299,11 +304,16 @@ function refuseNullGroups(select: SelectStmt, relations: Uses['relations']): voi
     if (partitionClause !== undefined) groupings.push(partitionClause as Node[]);
     return kind !== 'SelectStmt';
   });
+  const present = new Set(
+    conjuncts(select.whereClause)
+      .map(notNullIn)
+      .map((column) => column && sourceOf(column, level)?.source),
+  );
   for (const items of groupings) {
     const keys = items
       .flatMap((item) => (item && 'ColumnRef' in item && sourceOf(item.ColumnRef, level)) || [])
       .filter(isKey);
-    if (keys.length > 0 && keys.every(({ source }) => source.nullable))
+    if (keys.length > 0 && keys.every(({ source }) => source.nullable && !present.has(source)))
       throw notSupported(
         `Citus cannot group by distribution column "${keys[0]!.column}" if an outer join can set it to null`,
         'Compute the join in WITH name AS MATERIALIZED (...), and group its result.',
@@ -311,12 +321,28 @@ function refuseNullGroups(select: SelectStmt, relations: Uses['relations']): voi
   }
 }
 
+/** Returns a qualified column that is not null where a condition holds. */
+function notNullIn(condition: Node): ColumnRef | null {
+  const { kind = '', name, lexpr } = 'A_Expr' in condition ? condition.A_Expr : {};
+  const { nulltesttype, arg } = 'NullTest' in condition ? condition.NullTest : {};
+  const isStrict = /^AEXPR_(?:OP|IN)$/.test(kind) && /^(?:[<>]=?|=|<>)$/.test(lastName(name));
+  const operand = isStrict ? lexpr : nulltesttype === 'IS_NOT_NULL' ? arg : undefined;
+  return operand && 'ColumnRef' in operand && operand.ColumnRef.fields!.length > 1
+    ? operand.ColumnRef
+    : null;
+}
+
 /**
  * Refuses DDL after which a unique index would hold only within each shard, or the copies of a
  * replicated table would differ.
+ * @param all the DDL that runs with it
  * @throws ClientError 0A000
  */
-export async function refuseWrongDefinition(statement: Node, context: Context): Promise<void> {
+export async function refuseWrongDefinition(
+  statement: Node,
+  all: readonly Definition[],
+  context: Context,
+): Promise<void> {
   if (!('IndexStmt' in statement) && !('AlterTableStmt' in statement)) return;
   const scope = context.analyst();
   const table = targetOf(statement, scope);
@@ -334,14 +360,23 @@ export async function refuseWrongDefinition(statement: Node, context: Context): 
         );
     }
   if (!('AlterTableStmt' in statement) || !isReplicated(table)) return;
-  const name = functionsIn(computedColumns(statement.AlterTableStmt), scope.tables).find(
-    (one) => !scope.tables.routines.isPortable(one),
-  );
-  if (name === undefined) return;
-  const { backend: gtm } = await context.transaction.on(GTM);
-  if ((await gtm.run(`select from ${fullName(table)} limit 1`)).length > 0)
-    throw notSupported(
-      `Citus would call ${name} for each copy of replicated table "${table.name}"`,
-      'Add the column without a default, then set the default, and update the rows with constants.',
+  const keepsColumns = !all.some(({ text }) => /\b(?:drop|rename)\b/i.test(text));
+  for (const command of computedColumns(statement.AlterTableStmt)) {
+    const name = functionsIn(command, scope.tables).find(
+      (one) => !scope.tables.routines.isPortable(one),
     );
+    if (name === undefined) continue;
+    const { backend: gtm } = await context.transaction.on(GTM);
+    const { colname = '' } = (command.def as { ColumnDef: ColumnDef }).ColumnDef;
+    // If the column exists, the command does nothing, or fails.
+    const column = `select from pg_catalog.pg_attribute where attname operator(pg_catalog.=) ${quoteLiteral(colname)}
+      and attrelid operator(pg_catalog.=) ${quoteLiteral(fullName(table))}::pg_catalog.regclass`;
+    if (keepsColumns && command.subtype === 'AT_AddColumn' && (await gtm.run(column)).length > 0)
+      continue;
+    if ((await gtm.run(`select from ${fullName(table)} limit 1`)).length > 0)
+      throw notSupported(
+        `Citus would call ${name} for each copy of replicated table "${table.name}"`,
+        'Add the column without a default, then set the default, and update the rows with constants.',
+      );
+  }
 }

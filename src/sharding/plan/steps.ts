@@ -60,12 +60,20 @@ export function refuseSeenChanges(sql: SqlText, statement: Node, scope: Scope): 
     const changed = inspect(ctequery, scope).targets.flatMap((one) =>
       scope.tables.changedWith(one),
     );
+    const isChanged = (read: Relation): boolean => {
+      if (read.definition === null)
+        return scope.tables
+          .changedWith(read)
+          .some(({ name }) => changed.some((c) => c.name === name));
+      if (!scope.isForCitus || changed.some(({ definition }) => definition !== null)) return true;
+      const view = inspect(parseStatement(read.definition), scope);
+      return view.runsCode || [...view.relations.values()].some(isChanged);
+    };
     const isSeen = [...relations].some(
       ([node, one]) =>
         sql.at(node.location) > close &&
         changed.length > 0 &&
-        (one.definition !== null ||
-          scope.tables.changedWith(one).some(({ name }) => changed.some((c) => c.name === name))) &&
+        isChanged(one) &&
         sql.word(sql.at(node.location) - 1) !== 'into',
     );
     if (isSeen)

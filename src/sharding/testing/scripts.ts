@@ -82,6 +82,7 @@ select name from t where name = $1 or v = $2 << ["n1", 3]
 select id, rank() over (partition by v order by id) from only t
 select count(*) from t a cross join t b left join t c on c.id = a.id and c.id = b.id -- Citus refuses
 select b.id, count(*) from t a left join t b on b.id = a.id and b.v = 1 group by 1 -- Citus refuses
+select b.id, count(*) from t a left join t b on b.id = a.id and b.v = 1 where b.id is not null group by 1
 with j as materialized (select b.id from t a left join t b on b.id = a.id and b.v = 1) select id, count(*) from j group by 1
 select a.id, b.id, count(*) from t a left join t b on b.id = a.id and b.v = 1 group by 1, 2
 select id from t where v = 3 for update of t -- Citus refuses
