@@ -3,9 +3,12 @@ import type { Mistake } from '../../model/mistake.ts';
 import { shellWord } from '../../system/shell-word.ts';
 import { schemasOf } from './places.ts';
 
-/** Every user of a machine can read a program's arguments, so the password is in its environment. */
+/**
+ * Every user of a machine can read a program's arguments, so the password is in its environment. There,
+ * libpq would prefer a service and PGHOSTADDR to the variables that are set here.
+ */
 const connected = (uri: string, database: string, command: string): string =>
-  `(set -a; to=$(pgorbit ${uri} --db ${shellWord(database)} --format env) && eval "$to" && ${command})`;
+  `(unset PGSERVICE PGHOSTADDR; set -a; to=$(pgorbit ${uri} --db ${shellWord(database)} --format env) && eval "$to" && ${command})`;
 
 export function dumpCommands(mistake: Mistake, database: string): string[] {
   // In a pattern of pg_dump, a quoted name stands for itself.

@@ -118,7 +118,9 @@ function droppedTables(scenes: Scenes, major: number): void {
     const mistake = await unfit.mistake('drop schema s cascade', ['drop-schema', 's']);
     await unfit.run('delete from p; alter table p drop v; drop role leaver');
     const { missing, commands } = await unfit.undo(mistake);
-    expect(commands).toContainEqual(expect.stringMatching(/ --format env.* pg_dump --schema s /));
+    expect(commands).toContainEqual(
+      expect.stringMatching(/^\(unset PGSERVICE PGHOSTADDR; .* --format env.* pg_dump --schema s /),
+    );
     expect(namesOf(missing)).toEqual([
       'aggregate s.total(integer)',
       'default value for public.p.id',
