@@ -95,6 +95,8 @@ function mayBeConverted(
   ...sides: [label: string, type: Type][]
 ): string {
   const { before, after, lost, written } = one.recorded.record;
+  // Some rows have stayed in their places, whereas a conversion rewrites all.
+  if (written === null && lost !== null && lost !== one.recorded.label) return 'false';
   const tables = [lost, written].map((label) => one.tables.get(label ?? ''));
   const storedType = (at: number, label: string | undefined): Type | undefined =>
     tables[at]?.columns.find((column) => column.label === label)?.type;

@@ -701,6 +701,25 @@ function surroundings(scenes: Scenes): void {
     },
   );
 
+  test('a deletion with a change of type is merged if the remaining rows were not rewritten', async () => {
+    const scene = await asApp(
+      'widened',
+      `create table t (id int primary key, v varchar(5)); insert into t values (1, 'a'), (2, 'b');
+       create table u (id int primary key, v int); insert into u values (1, 1)`,
+    );
+    const widened = await scene.err(
+      'alter table t alter v type varchar(200); delete from t where id = 1',
+    );
+    await scene.run("insert into t values (3, 'c')");
+    await scene.undo(widened);
+    await scene.merge(widened);
+    expect(await scene.rows('t')).toEqual(['(1,a)', '(2,b)', '(3,c)']);
+    const emptied = await scene.err('delete from u; alter table u alter v type int8 using v * 100');
+    await scene.run('insert into u values (2, 200)');
+    await scene.undo(emptied);
+    await expect(scene.merge(emptied)).rejects.toThrow('have done more than cast public.u.v');
+  });
+
   test('large objects return with their owners and privileges', async () => {
     const files = await asApp(
       'files',
