@@ -109,17 +109,19 @@ test('rows do not return to a parent that has been replaced, but to one that was
 
 test('rows do not return to a parent that is replaced between the undo and the merge', async () => {
   const mistake = await make(
-    `create table shops (id int primary key, code text unique, visits int); create table sales (id int primary key, shop int references shops);
-     insert into shops values (1, 'a', 0), (2, 'b', 0), (3, 'c', 0); insert into sales select id, id from shops`,
+    `create table shops (id int primary key, code text unique, visits int); create table accounts (id int primary key, balance int);
+     create table sales (id int primary key, shop int references shops, account int references accounts);
+     insert into shops values (1, 'a', 0), (2, 'b', 0), (3, 'c', 0), (4, null, 0); insert into accounts select n, n from generate_series(1, 20) n;
+     insert into sales select id, id, id from shops`,
     'delete from sales',
   );
   await ask("update shops set code = 'A', visits = 1 where id = 1");
   const { merge } = await undo(mistake);
-  await ask(`update shops set visits = 1 where id = 2;
+  await ask(`update shops set visits = 1 where id in (2, 4); update accounts set balance = balance + 100;
     delete from shops where id = 3; insert into shops values (3, 'stranger', 0)`);
   await expect(ask(merge!)).rejects.toThrow('would return to other rows of public.shops');
   await undo(mistake, '--merge', '--skip-conflicts');
-  expect(await rowsOf('sales')).toBe('(1,1) (2,2)');
+  expect(await rowsOf('sales')).toBe('(1,1,1) (2,2,2) (4,4,4)');
 });
 
 test('a mistake is merged a second time only after its merge has been undone', async () => {

@@ -5,9 +5,11 @@
  * Nothing but the values tells such a row from one that was updated. So an undo keeps checksums of the
  * parents: one of the whole row, and one of each column whose values are unique or nearly all different,
  * such as a login or a time of creation. A row of today is the same one if any checksum still matches.
- * Unless the WAL shows an insertion after a deletion (backup/mistakes/survey.ts), only the rows that are
- * written after the undo has begun need that proof. If it does, the rows that the mistake has updated
- * are recognized by such columns, too.
+ * All rows need that proof if the WAL shows an insertion after a deletion (backup/mistakes/survey.ts).
+ * The rows that the mistake has updated are then recognized by such columns, too.
+ *
+ * Otherwise only the rows that are written after the undo has begun need it, and only if they have a
+ * value in a unique column. Values that merely differ, such as balances, change all the time.
  */
 import type { UndoRecord } from '../../contract/undo.ts';
 import type { FormerParent } from '../../model/mistake.ts';
@@ -114,7 +116,8 @@ export async function parentRowsOf(
     const { columns, leaves } = shape;
     const common = columns.map(({ label }) => label).filter((label) => labels.includes(label));
     const others = common.filter((label) => !key.includes(label));
-    if (others.length === 0 || leaves.length === 0) continue;
+    const telling = since === null ? others : others.filter((label) => unique.includes(label));
+    if (telling.length === 0 || leaves.length === 0) continue;
     if (!key.every((one) => common.includes(one)) || !own.every((one) => lost.labels.includes(one)))
       continue;
     const rows = [...(await openLeaves(copy, leaves)).values()]
@@ -129,7 +132,8 @@ export async function parentRowsOf(
     const referred = lost.queries
       .map((query) => `select ${keyText(of('b', own))} from ${query} b`)
       .join(' union all ');
-    const query = `(select ${keyText(of('t', key))}, ${checksumsOf('t', groups)} from (${rows}) t where ${keyText(of('t', key))} in (${referred}))`;
+    const tells = since === null ? '' : ` and num_nonnulls(${of('t', telling).join(', ')}) > 0`;
+    const query = `(select ${keyText(of('t', key))}, ${checksumsOf('t', groups)} from (${rows}) t where ${keyText(of('t', key))} in (${referred})${tells})`;
     found.push({ oid, owner, key, groups, queries: [query], ...(since !== null && { since }) });
   }
   return found;
