@@ -157,7 +157,7 @@ export async function chooseSource(
       });
     return { system, ...(await chooseIn(control, system, source.backup, typed)) };
   };
-  const { repository, among, sufficient = [], options } = source;
+  const { repository, among, sufficient, options } = source;
   if (among === undefined)
     return chooseThere(systemIn({ store: await repositoryOf(control, repository, options) }));
   const search = { ...aimOf(source.backup, source.target, source.timeline), systemIn };
@@ -172,7 +172,8 @@ export async function chooseSource(
     },
   );
   const { where } = found.system.store;
-  if (!sufficient.some((one) => isSamePlace(one, where, control.cwd))) refuseDoubts([found]);
+  // A command that could not send the list could not pass on --accept-loss either.
+  if (sufficient?.every((one) => !isSamePlace(one, where, control.cwd))) refuseDoubts([found]);
   return found;
 }
 
