@@ -38,6 +38,17 @@ test('of two roots with one subject, clients have the one that the servers need'
     });
 });
 
+test('a root that was issued again is taken once all hosts have it', async () => {
+  const evidence = { known: OLD, reported: [RENEWED], problem: undefined, isComplete: true };
+  const doubtsWith = async () => [];
+  expect(await judge({ ...evidence, doubtsWith })).toEqual({ roots: RENEWED });
+  expect(await judge({ ...evidence, doubtsWith, isComplete: false })).toEqual({ roots: OLD });
+  expect(await judge({ ...evidence, doubtsWith, reported: [OLD, RENEWED] })).toMatchObject({
+    roots: OLD,
+  });
+  expect(await judged(OLD, [RENEWED], [null])).toEqual({ roots: OLD });
+});
+
 test('a server that does not answer postpones the verification', async () => {
   const server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -78,6 +89,12 @@ test('a new file is verified with the change that names it', () => {
     rejectUnauthorized: false,
   });
   expect(() => changed(null, '/first', OLD, RENEWED)).toThrow("can't tell two root");
+});
+
+test('a new host is refused if its root clashes with one that stays in use', () => {
+  const first = changed(null, '/first', OLD);
+  expect(() => changed(first, '/first', RENEWED)).toThrow("can't tell two root");
+  for (const root of [OLD, OTHER]) expect(() => changed(first, '/first', root)).not.toThrow();
 });
 
 test("the root of a proxy's certificate verifies no server", () => {

@@ -75,8 +75,13 @@ export async function judge(
     const all = withRoots(known, reported) || known;
     if (clashIn(all) === undefined) return { roots: all, problem };
     // Clients can have only one of the two roots, so they keep the one that the servers need.
-    if ((await doubtsWith?.(known))?.some(({ isRefused }) => isRefused) === false)
-      return { roots: known, problem: problem ?? clashIn(found) };
+    if ((await doubtsWith?.(known))?.some(({ isRefused }) => isRefused) === false) {
+      const obstacle = problem ?? clashIn(found);
+      // A root that was issued again with the same key verifies the same servers.
+      const isRenewed =
+        obstacle === undefined && isComplete && (await doubtsWith?.(found))?.length === 0;
+      return { roots: isRenewed ? found : known, problem: obstacle };
+    }
   }
   const obstacle = problem ?? clashIn(found);
   if (obstacle !== undefined || !isComplete) return { problem: obstacle };

@@ -3,6 +3,7 @@ import { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import { isAbsolute } from 'node:path';
 import { getCACertificates } from 'node:tls';
+import { keepAuthorities } from '../../decide/cluster/authorities.ts';
 import { FORMER_FILE, isVerified, serverRoots } from '../../engine/server-tls.ts';
 import type { HostCheck } from '../../model/api.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
@@ -117,13 +118,20 @@ export function trustFromStart(
   checks: readonly HostCheck[],
 ): void {
   const found = checks.flatMap(({ roots = [] }) => roots);
+  const staying = Object.values(keepAuthorities(before ?? undefined, after).groups)
+    .flatMap(({ authorities = {} }) => Object.entries(authorities))
+    .flatMap(([file, roots]) => (file === FORMER_FILE ? [] : roots));
+  const all = withRoots(
+    staying.join(''),
+    found.map(({ root }) => root),
+  );
   for (const group of Object.values(after.groups)) {
     const [old, file] = [before?.groups[group.name], group.settings['ssl_cert_file']];
     const roots = withRoots(
       '',
       found.flatMap((one) => (one.group === group.name ? one.root : [])),
     );
-    const clash = roots === '' ? undefined : clashIn(found.map(({ root }) => root).join(''));
+    const clash = roots === '' ? undefined : clashIn(all);
     if (clash !== undefined)
       throw new PgorbitError(
         'setting-refused',
