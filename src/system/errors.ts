@@ -140,6 +140,12 @@ export function toReport(error: unknown): ErrorReport {
     };
   }
   const message = messageOf(error);
+  if (errnoOf(error) === 'ERR_TLS_CERT_ALTNAME_INVALID')
+    return {
+      code: 'internal',
+      message,
+      hint: "the server's certificate is not for its address; `pgorbit status` names the file, if it is your own",
+    };
   if (errnoOf(error) !== 'EROFS') return { code: 'internal', message };
   const hint = "the kernel's log (`dmesg`) may say why; repair the file system, and mount it again";
   return { code: 'internal', message, hint };

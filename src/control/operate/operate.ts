@@ -112,6 +112,8 @@ export function reload(control: Control, which: Which): Promise<Operated> {
     return {
       request: { kind: 'reload', group: group.name, members: member === null ? null : [member] },
       step: `reload ${member ?? `group ${group.name}`}`,
+      // Not refused, because a reload is also what mends it.
+      warning: group.reasons?.find(({ code }) => code === 'certificate-unverified')?.message,
     };
   });
 }
