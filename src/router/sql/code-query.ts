@@ -169,6 +169,7 @@ export const STAMPS = `
   select number, (select ${SUM} from (
     select parts.* from pg_class c, lateral (
       select c.oid::text::xid
+      union all select '1' where relpersistence = 'u'
       union all select xmin from pg_depend where refclassid = 'pg_class'::regclass and refobjid = c.oid
         and (classid, deptype) <> ('pg_rewrite'::regclass, 'n')
     ) as parts where relname = word::name and relpersistence <> 't'
@@ -178,14 +179,17 @@ export const STAMPS = `
       union all select xmin from pg_attribute where attrelid = typrelid and attnum > 0 and atttypid >= ${USER_OID}
     ) as parts where (typname = coalesce(field, word::name) or t.oid = names.type)
       and t.oid >= ${USER_OID} and not pg_is_other_temp_schema(typnamespace)
-    union all select xmin from pg_proc where proname = coalesce(field, word::name) or oid = function
+    union all select parts.* from pg_proc p, lateral (
+      select p.xmin union all select xmin from pg_description where objoid = p.oid and p.oid >= ${USER_OID}
+    ) as parts where proname = coalesce(field, word::name) or p.oid = function
     union all select * from (${versionsIn('pg_operator', 'pg_cast', 'pg_amproc', 'pg_event_trigger')}) as everywhere
       where word = '${IMPLICIT}'
   ) as versions(xmin)) from ${numbered('$1')}`;
 
 /** Like STAMPS, for ANY at this position. */
 export const stampOfAny = (number: number): string => `select ${number}, ${SUM}
-  from (${versionsIn('pg_proc', 'pg_rewrite', 'pg_policy', 'pg_attrdef', 'pg_constraint')}) as versions`;
+  from (${versionsIn('pg_proc', 'pg_rewrite', 'pg_policy', 'pg_attrdef', 'pg_constraint')}
+    union all select xmin from pg_description where objoid >= ${USER_OID} and classoid = 'pg_proc'::regclass) as versions`;
 
 /**
  * Each row has the position of a name in `names`, whether the code runs only on a write, its kind and
