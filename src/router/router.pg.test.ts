@@ -9,6 +9,8 @@ import { ClientConnection } from '../wire/client.ts';
 import { query } from '../wire/frontend.ts';
 import { command, suiteVersions, type TestPostgres, VERSIONS } from '../wal/testing/postgres.ts';
 import { bind, execute, parse, RawSession, SYNC } from './testing/raw-session.ts';
+import { Backend } from './servers/backend.ts';
+import { readStamps } from './session/stamps.ts';
 import { traitsOf } from './sql/statement.ts';
 import { StoredCode, type Run } from './sql/stored-code.ts';
 import {
@@ -18,7 +20,7 @@ import {
   value,
   type TestRouterOptions,
 } from './testing/test-router.ts';
-import { serverForRouter } from './testing/test-server.ts';
+import { connectAsPostgres, serverForRouter } from './testing/test-server.ts';
 
 describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (version) => {
   let server: TestPostgres;
@@ -343,6 +345,74 @@ describe.each(suiteVersions(18))('the router in front of PostgreSQL %i', (versio
     await directly(calling('null'));
     const pid = await value(one, 'select pg_backend_pid()');
     expect(await value(two, 'select pg_backend_pid()')).not.toBe(pid);
+  });
+
+  it.each(['a session', 'a login', 'the successor of its session'])(
+    'leaves nothing to %s from code that was dropped before the router saw it',
+    async (next) => {
+      const [one, two] = await twoSessions(1);
+      await directly(`${calling('perform setseed(0.5); prepare mine as select')};
+        create function g(int) returns bool return f(); create operator ! (function = g, rightarg = int)`);
+      const seeded = Number(await server.value('select random() from setseed(0.5)'));
+      // The router looks nothing up during a transaction.
+      await one.query('begin; select ! 1');
+      await directly('drop function f cascade');
+      await one.query('commit');
+      if (next.includes('successor')) await one.end();
+      const login = { user: 'root', password: 'root', options: '-c search_path=code' };
+      const other = next === 'a login' ? await connect(login) : two;
+      expect(await failure(other.query('execute mine'))).toBe('26000');
+      expect(await value(other, 'select random()')).not.toBe(seeded);
+    },
+  );
+
+  it('goes on while a catalog is locked, and shares the connection again afterwards', async () => {
+    const [one, two] = await twoSessions(1);
+    const waits = (): boolean => router.clients.some(({ state }) => state === 'waiting');
+    await one.query(calling("set app.d = 'x'"));
+    await one.query('begin; select f()');
+    const direct = await server.connect();
+    try {
+      await direct.query('begin; reindex table pg_depend');
+      await one.query('commit');
+      const canceled = failure(two.query('select 1'));
+      await expect.poll(waits).toBe(true);
+      await one.query("set datestyle = 'German'");
+      expect(await value(one, 'select count(*)::int from t')).toBe(1);
+      await cancel(two);
+      expect(await canceled).toBe('57014');
+    } finally {
+      await direct.end();
+    }
+    expect([await value(two, HAS_SET), await value(one, HAS_SET)]).toEqual([false, true]);
+  });
+
+  it.each([
+    ['table u', 'alter table u set unlogged'],
+    ['select f()', 'comment on function f is null'],
+  ])('notices that the verdict on `%s` is outdated after `%s`', async (sql, ddl) => {
+    const [one] = await twoSessions(1);
+    await one.query(`${calling("execute lower('select')")};
+      comment on function f is 'pgorbit: sets nothing'; create table u (a int)`);
+    const backend = new Backend(
+      await connectAsPostgres(
+        { member: 'n1', host: '127.0.0.1', port: server.port },
+        AbortSignal.timeout(10_000),
+      ),
+    );
+    const needsPrimary = async (): Promise<boolean> => {
+      const [effects] = await backend.code.lookUp([traitsOf(sql)], (text) => backend.run(text), {
+        asOf: performance.now(),
+        readStamps: (names) => readStamps(backend, names),
+      });
+      return effects!.needsPrimary;
+    };
+    const before = await needsPrimary();
+    await directly(ddl);
+    expect([before, await needsPrimary().finally(() => backend.terminate())]).toEqual([
+      false,
+      true,
+    ]);
   });
 
   it('keeps the state of changed code while busy sessions take turns', async () => {

@@ -7,7 +7,7 @@ import type { Topology } from './servers/servers.ts';
 import { ReadOnlyStatements } from './sql/read-only.ts';
 import { traitsOf } from './sql/statement.ts';
 import type { Run } from './sql/stored-code.ts';
-import { failure, TestRouter, value } from './testing/test-router.ts';
+import { cancel, failure, TestRouter, value } from './testing/test-router.ts';
 import { serverForRouter } from './testing/test-server.ts';
 
 const BEGIN_READING = 'begin isolation level repeatable read, read only';
@@ -76,6 +76,35 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     await expect.poll(() => replica.value(terminate)).toBe('1');
     expect(await running).toBe('57014');
     expect(await value(client, read(1))).toBe(onReplica());
+  });
+
+  it('lets a write wait, or be canceled, while a catalog of its replica is locked', async () => {
+    const client = await connect({ isSplitGlobal: false });
+    const waits = (): boolean => routers[0]!.clients[0]!['state'] === 'waiting';
+    const write = `select ${where}, nextval('numbers')`;
+    await expect
+      .poll(async () => {
+        await client.query('rollback');
+        await client.query(BEGIN_READING);
+        return value(client, `select ${where} from plain limit 1`);
+      })
+      .toBe(onReplica());
+    const direct = await primary.connect();
+    try {
+      // Without a commit, the router would not read the catalog.
+      await direct.query('select pg_current_xact_id()');
+      await direct.query('begin; lock pg_depend');
+      await primary.value('select pg_switch_wal()');
+      await replica.until(`select count(*) from pg_locks where mode = 'AccessExclusiveLock'`, '1');
+      await client.query('commit');
+      const canceled = failure(client.query(write));
+      await expect.poll(waits).toBe(true);
+      await cancel(client);
+      expect(await canceled).toBe('57014');
+    } finally {
+      await direct.query('commit').finally(() => direct.end());
+    }
+    expect(await value(client, write)).toBe(onPrimary());
   });
 
   it('sends read-only statements to a replica, and all others to the primary', async () => {

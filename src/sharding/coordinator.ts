@@ -8,7 +8,7 @@ import type { ClientLogin } from '../router/login/login.ts';
 import type { Backend } from '../router/servers/backend.ts';
 import { isUnreachable } from '../router/servers/refusals.ts';
 import type { Login, ServerAddress, Servers } from '../router/servers/servers.ts';
-import { NO_STATE } from '../router/session/session-state.ts';
+import { NO_STATE, removeTraces } from '../router/session/session-state.ts';
 import { sleep, type Lifecycle } from '../system/lifecycle.ts';
 import type { ClientConnection } from '../wire/client.ts';
 import { ClientError } from '../wire/server.ts';
@@ -140,6 +140,7 @@ export class Coordinator implements Sessions {
 
   async open(login: ClientLogin): Promise<Accepted> {
     const gtm = await this.#gtm.acquire(login, { ...ANY_SERVER, state: NO_STATE });
+    if (gtm.traces !== null) await removeTraces(gtm);
     const { database, engine, decisions } = this.#use(login.database);
     if (!decisions.has(gtm.login)) decisions.set(gtm.login, new Decisions());
     const abandon = (): void => {

@@ -11,6 +11,7 @@ import { isFull, Refusals, RETRY_FULL_MS, type Refusal } from './refusals.ts';
 import type { Backend } from './backend.ts';
 import {
   checkSpent,
+  NEW_SEED,
   NO_STATE,
   removeTraces,
   replaces,
@@ -378,9 +379,9 @@ export class BackendPool {
     // On `split`, the session has changed a setting on the primary since its last read.
     if (backend.state !== state && isOwn(backend) && !replaces(state, backend.state!)) {
       for (const statement of backend.prepared.values()) statement.isShareable = false;
-      removeTraces(backend);
-    }
-    if (backend.state === state || backend.state === NO_STATE || isOwn(backend)) resolve(backend);
+      void removeTraces(backend).then(() => resolve(backend));
+    } else if (backend.state === state || backend.state === NO_STATE || isOwn(backend))
+      resolve(backend);
     else
       reset(backend).then(
         () => resolve(backend),
@@ -502,7 +503,12 @@ export class BackendPool {
 async function reset(backend: Backend): Promise<void> {
   backend.prepared.clear();
   backend.borrowedName = null;
-  await backend.run('discard all');
+  backend.cork();
+  await Promise.all([
+    backend.run('discard all'),
+    // The role may lack the privilege. Its sessions then get new processes.
+    backend.runPlainly(`select ${NEW_SEED}`).catch(() => backend.cut()),
+  ]);
   backend.state = NO_STATE;
   backend.traces = null;
 }

@@ -2,6 +2,7 @@
  * A session's hold on a server connection. The session gives the connection up when another one needs
  * it, or when it needs another server. Its state goes with it, or else it keeps the connection.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { parameterStatus, type ServerError } from '../../wire/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
@@ -12,6 +13,7 @@ import { CanceledCommits } from './canceled-commits.ts';
 import type { Conversation } from './conversation.ts';
 import type { Route } from './route.ts';
 import { restoreState } from './session-state.ts';
+import { RETRY_LOCKED_MS } from './stamps.ts';
 import { StateTracker } from './state-tracker.ts';
 
 export interface LeaseHolder extends BackendUser {
@@ -58,6 +60,8 @@ export class BackendLease {
   #seenAt = 0;
   /** Likewise at the last call of Backends.rests(). */
   #restedAt = -1;
+  /** Ends when the session offers its connection again, which it has kept because of a lock. */
+  #postponed: Promise<void> | null = null;
 
   /** @param backend the connection with which the session begins; the client knows its parameters */
   constructor(holder: LeaseHolder, backends: Backends, backend: Backend) {
@@ -68,7 +72,8 @@ export class BackendLease {
     this.#reported = backend.reported;
     this.hasNonstandardBackslash = backend.hasNonstandardBackslash;
     if (backend.closed) return;
-    this.tracker.clean(backend);
+    // The login has reset the connection.
+    void this.tracker.clean(backend);
     this.backend = backend;
     backend.user = holder;
   }
@@ -152,6 +157,7 @@ export class BackendLease {
     while (isFree()) {
       tracker.recheck();
       if (tracker.isCurrent) break;
+      if (backend.code.isLocked) return this.#postpone();
       await (this.yielding = tracker.update(backend, isFree));
       this.yielding = null;
     }
@@ -160,6 +166,14 @@ export class BackendLease {
     tracker.handOver(backend);
     this.#backends.release(backend, true);
     return true;
+  }
+
+  #postpone(): false {
+    this.#postponed ??= sleep(RETRY_LOCKED_MS).then(() => {
+      this.#postponed = null;
+      if (this.rests) this.offer(this.backend!);
+    });
+    return false;
   }
 
   /** Has the next request run in a new process, if that may not give this error. */
@@ -202,23 +216,25 @@ export class BackendLease {
    */
   async move(route: Route): Promise<void> {
     const { conversation } = this.#holder;
-    while (this.yielding !== null) await this.yielding;
+    while (this.yielding !== null) await this.#outwait(() => this.yielding!);
     const held = this.backend;
     if (held?.status === 'I' && conversation.status === 'I' && route.mayStay(held)) {
       const stays = await this.#waitFor((isWanted) => route.stays(held, this.tracker, isWanted));
-      while (this.yielding !== null) await this.yielding;
+      while (this.yielding !== null) await this.#outwait(() => this.yielding!);
       if (stays && this.backend === held && !held.retired) return;
     }
     const old = this.backend;
     if (old !== null && old.status !== 'I') await old.run(route.leaveBy).catch(() => old.cut());
-    if (old !== null) await this.yield(true);
+    if (old !== null) await this.#outwait((isWanted) => this.#giveUp(old, isWanted));
     if (this.backend !== null) await this.#begin(this.backend, route).catch(() => old?.cut());
     while (this.backend === null && conversation.refusal === null && !this.#holder.hasEnded) {
+      const onLate = (late: Backend): void => this.#backends.release(late, true);
       const backend = await this.#waitFor(
         (isWanted) => route.acquire(this.tracker, isWanted),
-        (late) => this.#backends.release(late, true),
+        onLate,
       );
-      if (!this.#holder.hasEnded) this.tracker.clean(backend);
+      const reset = this.#holder.hasEnded ? null : this.tracker.clean(backend);
+      if (reset !== null) await this.#waitFor(() => reset.then(() => backend), onLate);
       if (!this.#holder.hasEnded && !this.#isReady(backend)) await this.#prepare(backend, route);
       if (this.#holder.hasEnded || backend.closed || backend.retired)
         this.#backends.release(backend, backend.status === 'I' && !backend.closed);
@@ -226,10 +242,23 @@ export class BackendLease {
     }
   }
 
+  /** While a catalog is locked, a session stays on the primary, which can run any request. */
+  async #giveUp(old: Backend, isWanted: () => boolean): Promise<void> {
+    while (isWanted() && !(await this.yield(true))) {
+      if (this.#postponed === null || !(old.isReplica || old.retired)) return;
+      await this.#postponed;
+    }
+  }
+
   #isReady({ state }: Backend): boolean {
     const { tracker } = this;
     const isUsual = !this.#wasTerminated && !tracker.hasLostUnchecked;
     return isUsual && state === tracker.state && this.#holder.conversation.status === 'I';
+  }
+
+  /** Like #waitFor(), except in a transaction, which the connection that is still held would lack. */
+  #outwait(work: (isWanted: () => boolean) => Promise<unknown>): Promise<unknown> {
+    return this.#holder.conversation.status === 'I' ? this.#waitFor(work) : work(() => true);
   }
 
   /** A cancel request ends the wait. */

@@ -96,6 +96,12 @@ export async function checkSpent(backend: Backend): Promise<void> {
   }
 }
 
+/** ts_stat() runs its query only when it is called, so other sessions wait for no lock on pg_depend. */
+const HAS_TEMPORARY = `pg_catalog.pg_my_temp_schema() operator(pg_catalog.<>) 0::pg_catalog.oid
+  and exists (select from pg_catalog.ts_stat($$select 'found'::pg_catalog.tsvector from pg_catalog.pg_depend
+    where refclassid operator(pg_catalog.=) 'pg_catalog.pg_namespace'::pg_catalog.regclass
+      and refobjid operator(pg_catalog.=) pg_catalog.pg_my_temp_schema() limit 1$$))`;
+
 /**
  * Reads the state of a session that is outside a transaction, where pg_cursors lists only cursors
  * WITH HOLD.
@@ -112,9 +118,7 @@ export async function readState(
   if (borrowedName !== null) undoReset(backend, borrowedName);
   const [[settings, tie, prepared] = []] = await backend.runPlainly(
     `${withSettings(customSettings)} select ${SETTINGS},
-      case when exists (select from pg_catalog.pg_depend
-          where refclassid operator(pg_catalog.=) 'pg_catalog.pg_namespace'::pg_catalog.regclass
-            and refobjid operator(pg_catalog.=) pg_catalog.pg_my_temp_schema()) then '${TEMPORARY}'
+      case when ${HAS_TEMPORARY} then '${TEMPORARY}'
         when exists (select from pg_catalog.pg_locks where locktype operator(pg_catalog.=) 'advisory'
           and pid operator(pg_catalog.=) pg_catalog.pg_backend_pid()) then '${ADVISORY_LOCKS}'
         when exists (select from pg_catalog.pg_listening_channels()) then 'LISTEN'
@@ -178,23 +182,35 @@ export function lendName(backend: Backend, name: string | undefined): Promise<un
 
 const setting = (name: string): string => `set application_name = ${quoteLiteral(name)}`;
 
-const RESET =
-  'reset all; reset session authorization; reset role; close all; unlisten *; select pg_catalog.pg_advisory_unlock_all(); discard temp; discard sequences';
+/** DISCARD ALL does not undo setseed(). The server draws the new seed, so that no log shows it. */
+export const NEW_SEED = `pg_catalog.setseed(pg_catalog.float8div(
+  pg_catalog.uuid_hash_extended(pg_catalog.gen_random_uuid(), 0), '${2n ** 63n}'))`;
+
+const RESET = `reset all; reset session authorization; reset role; close all; unlisten *; discard temp; discard sequences;
+  select pg_catalog.pg_advisory_unlock_all(), ${NEW_SEED}, exists (select from pg_catalog.pg_prepared_statement() where ${OF_SQL})`;
 
 /**
- * Does what DISCARD ALL does, but keeps prepared statements and their plans. The next request can
- * follow without waiting for the answer.
+ * Does what DISCARD ALL does, but keeps prepared statements and their plans, unless one comes from
+ * PREPARE. Code may have run that, or setseed(), and have been dropped before anybody looked it up.
+ * Nothing may be sent until this resolves. If the reset fails, the connection is closed.
  */
-export function removeTraces(backend: Backend): void {
+export async function removeTraces(backend: Backend): Promise<void> {
   backend.traces = null;
   backend.state = NO_STATE;
   const { borrowedName } = backend;
-  // One write, and one wakeup of the server, for this and that request.
-  backend.cork();
-  backend
-    .runPlainly(borrowedName === null ? RESET : `${RESET}; ${setting(borrowedName)}`)
-    .catch(() => backend.cut());
-  backend.hasRequests = false;
+  try {
+    const [row] = await backend.runPlainly(
+      borrowedName === null ? RESET : `${RESET}; ${setting(borrowedName)}`,
+    );
+    if (row!.at(-1) === 't') {
+      backend.prepared.clear();
+      backend.statements.clear();
+      await backend.run('deallocate all');
+    }
+    backend.hasRequests = false;
+  } catch {
+    backend.cut();
+  }
 }
 
 /**

@@ -9,7 +9,7 @@ import type { DedicatedConnection, Servers } from '../servers/servers.ts';
 import { ReadOnlyStatements } from '../sql/read-only.ts';
 import { LOGIN_TRIGGERS } from '../sql/traits.ts';
 import type { Backends, Consistency, Endpoint } from './backends.ts';
-import { NO_STATE } from './session-state.ts';
+import { NO_STATE, removeTraces } from './session-state.ts';
 import { Session } from './session.ts';
 import { readStamps } from './stamps.ts';
 
@@ -55,6 +55,7 @@ export class RouterSessions implements Sessions {
           readStamps: (names) => readStamps(backend, names),
         })
         .catch(() => undefined);
+    else if (backend.traces !== null) await removeTraces(backend);
     return {
       parameters: backend.parameters,
       start: (client, meter, pid) => {

@@ -33,7 +33,7 @@ const MOST_UNCHECKED = 1_000;
 const MOST_SETTINGS = 1_000;
 /** The ties that DISCARD ALL does not undo. */
 const LASTING: ReadonlySet<string | null> = new Set([SEEDED, LOADED, IN_PROCESS, ANYTHING.tie]);
-const INTERRUPTED = new Error('the client has sent another request');
+const INTERRUPTED = new Error('the lookup has to be repeated later');
 
 /** The effects of stored code that could not be looked up. */
 const UNKNOWN: Effects = {
@@ -369,12 +369,17 @@ export class StateTracker {
     this.#defines = this.#redefines = false;
   }
 
-  /** Resets the connection, so that currval() returns neither another session's value nor an old one. */
-  clean(backend: Backend): void {
+  /**
+   * Resets the connection, so that currval() returns neither another session's value nor an old one.
+   * @returns like removeTraces(); null if there is nothing to do
+   */
+  clean(backend: Backend): Promise<void> | null {
     backend.served = (backend.served ?? this.#id) === this.#id ? this.#id : 'several';
     this.needsNewProcess = false;
-    if (backend.traces !== null && backend.traces !== this.#traces) removeTraces(backend);
+    const isForeign = backend.traces !== null && backend.traces !== this.#traces;
+    const reset = isForeign ? removeTraces(backend) : null;
     this.#readsSince = backend.traces === null ? performance.now() : -Infinity;
+    return reset;
   }
 
   /** For the end of the session. Returns whether another one may get the connection. */
@@ -397,13 +402,14 @@ export class StateTracker {
   }
 
   /**
-   * Takes the next step towards `isCurrent`.
+   * Takes the next step towards `isCurrent`. While StoredCode.isLocked, there may be none.
    * @param rests whether the client is still idle, so that no lookup runs inside its transaction
    */
   update(backend: Backend, rests: () => boolean): Promise<void> {
     if (this.reading !== null) return this.reading;
     if (this.#checking !== null) return this.#checking;
-    if (this.#unchecked.size > 0) return (this.#checking = this.#checkCode(backend, rests));
+    if (this.#unchecked.size > 0)
+      return (this.#checking = this.#checkCode(backend, () => rests() && !backend.code.isLocked));
     return this.stale === 'no'
       ? (this.restoreName(backend) ?? Promise.resolve())
       : this.read(backend);

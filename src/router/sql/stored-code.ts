@@ -17,8 +17,8 @@ export interface Stamps {
   /** For each name, a text that changes with its code. */
   stamps: readonly string[];
   /**
-   * Null if a transaction may be writing. Otherwise the next transaction ID, so if two answers have
-   * the same, nothing at all was committed between them.
+   * Null if a transaction may be writing. Otherwise the ID after that of the last completed one, so
+   * if two answers have the same, nothing at all was committed between them.
    */
   lull: string | null;
 }
@@ -72,6 +72,8 @@ export function forgetStoredCode(): void {
 
 /** A cache of the stored code of one database on one server. */
 export class StoredCode {
+  /** performance.now() until which a Check is expected to fail, because a catalog is locked. */
+  lockedUntil = 0;
   readonly #byName = new Map<string, Entry>();
   /** Each statement's effects, and the names on which they rest. */
   #known = new WeakMap<Traits, { effects: Effects; names: ReadonlySet<string> }>();
@@ -122,6 +124,10 @@ export class StoredCode {
   /** Whether Checks have shown that nothing was committed between two values of performance.now(). */
   wasInLull(from: number, to: number): boolean {
     return this.#lull.from <= from && to < this.#lull.to;
+  }
+
+  get isLocked(): boolean {
+    return performance.now() < this.lockedUntil;
   }
 
   get #isOutdated(): boolean {

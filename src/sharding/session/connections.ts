@@ -91,7 +91,8 @@ export class Connections implements LineHolder {
     this.#tracker.senderPid = clientPid;
     this.nodes = nodes;
     this.#tenant = tenant;
-    this.#clean(gtm);
+    // The login has reset the connection.
+    void this.#clean(gtm);
     this.#take(gtm);
   }
 
@@ -182,7 +183,7 @@ export class Connections implements LineHolder {
   async #restore(backend: Backend): Promise<boolean> {
     const tracker = this.#tracker;
     try {
-      this.#clean(backend);
+      await this.#clean(backend);
       const missing = tracker.hasLostUnchecked ? await tracker.reviewLoss(backend) : null;
       if (missing !== null) throw stateLost(missing);
       if (backend.state !== tracker.state) await restoreState(backend, tracker.state);
@@ -196,9 +197,9 @@ export class Connections implements LineHolder {
   }
 
   /** Each write is noted for the gtm's connection, but most never reach it. */
-  #clean(gtm: Backend): void {
+  #clean(gtm: Backend): Promise<void> | null {
     if (!gtm.hasRequests) gtm.traces = null;
-    this.#tracker.clean(gtm);
+    return this.#tracker.clean(gtm);
   }
 
   #take(gtm: Backend): Line {
