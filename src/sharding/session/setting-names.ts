@@ -14,8 +14,7 @@ import { lastName, parseStatement, tryParse, walk } from '../plan/tree.ts';
 const NAME = /[a-z_\u0080-\uffff][\w\u0080-\uffff]*(?:\.[a-z_\u0080-\uffff][\w$\u0080-\uffff]*)+/gi;
 const LITERAL = String.raw`\s*'+[^'\\]+'+\s*(?:::\s*\w+\s*)?[,)]`;
 const READS_COMPUTED = new RegExp(String.raw`current_setting"?\s*\((?!${LITERAL})`, 'i');
-/** A trigger that takes a name from its row. */
-const READS_BY_ROW = /current_setting"?\s*\([^;)]{0,200}\b(?:new|old)\./i;
+const USES_ROW = /\b(?:new|old)\./i;
 /** A string that a name may consist of, up to a placeholder of format(). */
 const PART = /'(?:set\s+(?:local\s+|session\s+)?)?([\w.$\u0080-\uffff]{1,100})(?=['%])/gi;
 const MOST_NAMES = 20_000;
@@ -82,6 +81,16 @@ function codeBehind(
   return found;
 }
 
+/** Whether a statement fires a trigger that may take a name from its row. */
+function readsByRow(tree: unknown, scope: Scope): boolean {
+  const { tables } = scope;
+  const changed = inspect(tree, scope).targets.flatMap((one) => tables.changedWith(one));
+  return tables.routines
+    .reachedFrom(changed.flatMap(({ triggers }) => triggers))
+    .flatMap((name) => tables.routines.named(name))
+    .some(({ body }) => READS_COMPUTED.test(body) && USES_ROW.test(body));
+}
+
 /** Computes a string that is put together from constants and parameters. Null for any other expression. */
 function spelled(node: Node | undefined, values: readonly string[]): string | null {
   const all = (nodes: readonly (Node | undefined)[] = []): string[] | null => {
@@ -99,8 +108,13 @@ function spelled(node: Node | undefined, values: readonly string[]): string | nu
   const [name, parts] = [lastName(node.FuncCall.funcname), all(node.FuncCall.args)];
   if (parts === null || (name !== 'concat' && name !== 'format')) return null;
   if (name === 'concat') return parts.join('');
-  return parts.shift()?.replaceAll(/%[sI]/g, () => parts.shift() ?? '') ?? null;
+  const format = parts.shift();
+  if (format === undefined || /%(?![sI])/.test(format)) return null;
+  return format.replaceAll(/%[sI]/g, () => parts.shift() ?? '');
 }
+
+const isConstant = (node: Node): boolean =>
+  'TypeCast' in node ? isConstant(node.TypeCast.arg!) : 'A_Const' in node;
 
 function callsOf(tree: unknown): { name: string; args: Node[] }[] {
   const calls: FuncCall[] = [];
@@ -196,19 +210,18 @@ export class SettingNames {
       this.#fromRows !== null ||
       this.#readsUnknown(tree, values(), scope) ||
       expressions.some(hidesName) ||
-      functions.some((code) => READS_BY_ROW.test(code))
+      (readsComputed && readsByRow(tree, scope))
     )
       throw unknownNames();
   }
 
-  /** Whether it reads a name that guess() has not tried, or gives a function that computes one no word for it. */
+  /** Whether it reads a name that guess() has not tried, or gives a function that computes one an unknown value. */
   #readsUnknown(tree: unknown, values: readonly string[], { tables }: Scope): boolean {
     return callsOf(tree).some(({ name, args }) => {
       const words = args.map((one) => spelled(one, values));
       if (name !== 'current_setting')
         return (
-          words.length > 0 &&
-          words.every((word) => word === null) &&
+          args.some((one, i) => words[i] === null && !isConstant(one)) &&
           READS_COMPUTED.test(tables.routines.codeOf([name]))
         );
       const read = words[0]?.toLowerCase();

@@ -210,24 +210,34 @@ describeEngines(suiteVersions(18), (engine, version) => {
     ["select set_config('app.' || reverse('olleh'), 'x', false)"],
     ["do $$ begin perform set_config('app.' || reverse('olleh'), 'x', false); end $$"],
     ["select store(reverse('olleh'))"],
+    ["select set_config(format('app.%1$s', 'hello'), 'x', false)"],
   ])('reads a setting after %s only by a name that is spelled out', async (set) => {
     await run([
       `create or replace function store(k text) returns text language sql
         as $$ select set_config('app.' || k, 'x', false) $$`,
-      `create or replace function look(k text) returns text language sql
-        as $$ select current_setting('app.' || k, true) $$`,
+      `create or replace function look(k text, may_lack bool default true) returns text language sql
+        as $$ select current_setting('app.' || k, may_lack) $$`,
+      `create or replace function copies() returns trigger language plpgsql as $$ declare k text := new.name;
+        begin new.name := current_setting('app.' || k, true); return new; end $$`,
+      'create or replace trigger copies before update on t for each row execute function copies()',
       'create or replace view looks as select id, look(name) from t',
       set,
     ]);
-    onTestFinished(() => shareConnection('drop function store, look cascade'));
+    onTestFinished(() => shareConnection('drop function store, look, copies cascade'));
     const read = (what: string): string => `select ${what} from t where id = 1`;
     for (const sql of [
       read("current_setting('app.' || name, true)"),
       read('look(name)'),
+      read("look(name, 'true')"),
+      'update t set name = name where id = 1',
       'table looks',
     ])
       expect(await failure(client.query(sql))).toBe('0A000');
-    for (const what of ["current_setting('app.' || 'hello')", "look('hello')"])
+    for (const what of [
+      "current_setting('app.' || 'hello')",
+      "look('hello')",
+      "look('hello', true)",
+    ])
       expect(await value(client, read(what))).toBe('x');
   });
 
