@@ -18,7 +18,7 @@ do $$ begin
   end if;
 end $$;`;
 
-const PASS = `savepoint pgorbit_gate; set local lock_timeout = 0;
+const PASS = `savepoint pgorbit_gate; set local lock_timeout = 0; set local statement_timeout = 0;
 lock pg_catalog.${GATE} in row exclusive mode; rollback to pgorbit_gate;`;
 
 const withGate = new WeakSet<Backend>();

@@ -1,7 +1,10 @@
 /** test/sharded-recovery.pg.test.ts restores marks. These are the cases that it meets only by chance. */
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { RawSession } from '../../router/testing/raw-session.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { suiteVersions } from '../../wal/testing/postgres.ts';
+import { int16, int32, message } from '../../wire/buffer.ts';
+import { query as simple } from '../../wire/frontend.ts';
 import { GTM } from '../nodes.ts';
 import { RulesCluster } from '../testing/rules-cluster.ts';
 import { awaitedBarriers, postedMoments, postMoment } from './mark-board.ts';
@@ -9,6 +12,17 @@ import { activityOf, markMoment, type MarkedNode } from './mark.ts';
 
 const TABLE = 'create table t (id int) distribute by hash (id)';
 const WRITE = 'insert into t select generate_series(1, 9)';
+
+/** lo_create(0) by the fast path. */
+const FUNCTION_CALL = message(
+  'F',
+  int32(715),
+  int16(0),
+  int16(1),
+  int32(1),
+  Buffer.from('0'),
+  int16(0),
+);
 
 describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
   const cluster = new RulesCluster(version);
@@ -84,11 +98,40 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     },
   );
 
-  it('lets any role pass the gate of commits', async () => {
+  it.each([
+    ['the fast path', FUNCTION_CALL, 'V [I]'],
+    ['code that commits', simple('do $$ begin perform lo_create(0); commit; end $$'), 'DO [I]'],
+    ['a function in a block', simple('begin; call may_write(); commit'), 'BEGIN CALL COMMIT [I]'],
+  ])('holds back a commit on the gtm of %s', async (_, request, answer) => {
+    await run("create procedure may_write() language plpgsql as 'begin end'");
+    const port = await cluster.shards.addCoordinator({ hasMarks: () => true });
+    const writer = await RawSession.open(port, { password: 'secret' });
+    onTestFinished(() => writer.end());
+    const gtm = cluster.shards.servers.get(GTM)!;
+    const holder = await gtm.connect();
+    onTestFinished(() => holder.end());
+    const objects = 'select count(*) from pg_largeobject_metadata';
+    const before = await gtm.value(objects);
+    await holder.query('begin; lock pgxc_commit_gate in exclusive mode');
+    writer.send(request);
+    const waiting = "select count(*) from pg_locks where relation = 'pgxc_commit_gate'::regclass";
+    await gtm.until(waiting, '2');
+    expect(await gtm.value(objects)).toBe(before);
+    await holder.query('rollback');
+    expect(await writer.read()).toBe(answer);
+  });
+
+  it('lets any role pass the gate of commits, whatever its time limits, but not keep it', async () => {
     await run(`${TABLE}; grant insert on t to reader`);
     const port = await cluster.shards.addCoordinator({ hasMarks: () => true });
     const writer = await cluster.session({ port });
     await run("set role reader; set lock_timeout = '1ms'", writer);
+    for (const name of ['pgxc_commit_gate', 'pg_catalog.pgxc_commit_gate']) {
+      const locked = run(`begin; lock ${name} in row exclusive mode`, writer);
+      await expect(locked).rejects.toMatchObject({ code: '0A000' });
+      await run('rollback', writer);
+    }
+    await run("set statement_timeout = '1s'", writer);
     const holders = [];
     for (const node of ['dn1', 'dn2', 'dn3']) {
       const holder = await cluster.shards.servers.get(node)!.connect();
@@ -98,6 +141,7 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     }
     const inserted = run('insert into t values (1)', writer);
     await cluster.untilBlocked();
+    await sleep(1_100);
     expect(await run('table t')).toEqual([]);
     for (const holder of holders) await holder.query('rollback');
     await inserted;

@@ -28,7 +28,7 @@ export interface Moment {
 }
 
 const IDLE_MS = 55;
-/** The servers themselves end the wait of commits within 100 ms, also if this process stalls. */
+/** The servers themselves end the wait of commits within 40 ms for each lock and IDLE_MS, also if this process stalls. */
 const BEGIN = `begin; set local lock_timeout = '40ms'; set local idle_in_transaction_session_timeout = '${IDLE_MS}ms'`;
 /** A commit may wait for voters. A second one beside it would only take another connection. */
 const COMMIT = { timeoutMs: 3_600_000 };

@@ -76,6 +76,8 @@ export class Transaction {
   snapshotMap: number | null = null;
   /** Whether the session has taken advisory locks since it was last found to hold none. */
   mayHoldAdvisoryLocks = false;
+  /** Whether it has run stored code, which may have written on the gtm unnoticed. */
+  hasRunCode = false;
   /** performance.now() at its beginning, from which now() is derived. */
   began = 0;
   /** Is called whenever a statement is about to use a node within the transaction. */
@@ -609,10 +611,13 @@ export class Transaction {
       }
       // The nodes that have only been read keep their locks until the changes are visible.
       const readers = [...this.#joined].filter(({ backend }) => backend.status !== 'I');
+      const isGtmGated = only === undefined && this.hasRunCode && this.isGated;
+      const end = async ({ node, backend }: Line): Promise<unknown> =>
+        backend.run(`${isGtmGated && node === GTM ? await passingGate(backend) : ''}commit`);
       if (readers.length > 0)
         await Promise.all(
-          readers.map(({ backend }) =>
-            backend.run('commit').catch((error: unknown) => {
+          readers.map((line) =>
+            end(line).catch((error: unknown) => {
               if (only === undefined && !isConnectionLost(error)) throw error;
             }),
           ),
@@ -650,7 +655,7 @@ export class Transaction {
   #end(): void {
     this.status = 'I';
     this.modes = this.beforeCommit = '';
-    this.isExplicit = this.#isCommitting = this.#hasApplied = false;
+    this.isExplicit = this.#isCommitting = this.#hasApplied = this.hasRunCode = false;
     // Revert to the earlier settings. The session rereads any committed changes from the gtm.
     this.connections.state = this.#stateBefore ?? this.state;
     this.#stateBefore = null;

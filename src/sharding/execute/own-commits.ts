@@ -3,6 +3,7 @@ import { UpstreamError } from '../../wire/client.ts';
 import { cstring, message } from '../../wire/buffer.ts';
 import type { Hear } from '../../router/servers/backend.ts';
 import { callsIn } from '../catalog/routines.ts';
+import { passingGate } from '../commit/gate.ts';
 import { GTM, unknownIfLost } from '../nodes.ts';
 import type { Scope } from '../plan/inspect.ts';
 import { SqlText } from '../plan/sql-text.ts';
@@ -73,6 +74,8 @@ export async function runCommitting(
     });
   await gtm.run('select pg_catalog.pg_stat_force_next_flush()');
   try {
+    // Nothing can precede the code's own commits, so it passes the gate once, for all of them.
+    if (transaction.isGated) await gtm.run(`begin; ${await passingGate(gtm)} rollback`);
     const end = await relay(gtm, fetch, write).catch(async (error: unknown) => {
       // An empty table may have caused the error.
       if (error instanceof UpstreamError) await check('rollback');

@@ -234,6 +234,13 @@ export function checkDefinition(statement: Node, { tables, path }: Scope): void 
       named.flatMap((one) => tables.changedWith(one)).flatMap((one) => one.truncateTriggers),
     );
   }
+  if ('LockStmt' in statement)
+    for (const one of statement.LockStmt.relations!) {
+      const { schemaname = 'pg_catalog', relname } = 'RangeVar' in one ? one.RangeVar : {};
+      // The privilege that lets every role pass the gate would let it stop all marks, too.
+      if (schemaname === 'pg_catalog' && relname === 'pgxc_commit_gate')
+        throw notSupported(`cannot lock "${relname}", because commits and backups wait for it`);
+    }
   if ('CreateEventTrigStmt' in statement) {
     if (statement.CreateEventTrigStmt.eventname === 'login') throw LOGIN_TRIGGER;
     routines.check([lastName(statement.CreateEventTrigStmt.funcname)]);

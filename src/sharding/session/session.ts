@@ -462,8 +462,9 @@ export class Session implements ClientSession, Waiting {
     await this.#connections.hold(this.#transaction.status === 'I');
     this.#connections.note(FUNCTION_CALL);
     await this.#executor.prepareTransaction(true);
-    const line = await this.#transaction.on(GTM, true);
-    const end = await line.pass({ bytes: encode(call), dues: ['query'] });
+    const run = async (): Promise<Buffer> =>
+      (await this.#transaction.on(GTM, true)).pass({ bytes: encode(call), dues: ['query'] });
+    const end = await (this.#transaction.isGated ? this.#transaction.within(run) : run());
     await this.#secure(end);
     return end;
   }
