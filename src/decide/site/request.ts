@@ -14,9 +14,9 @@ import type { Begun } from '../../model/operation.ts';
 
 /**
  * How many bytes of WAL the other site may lack when a switchover begins. That site receives the
- * rest before it takes over.
+ * rest before it takes over. Its answer is not the newest, and a switch of segments adds 16 MB at once.
  */
-const LAG = 16 * 1024 * 1024;
+const LAG = 32 * 1024 * 1024;
 
 export interface Ask {
   own: SiteDocument;
