@@ -2,20 +2,25 @@
  * Detects deadlocks between transactions that wait for each other on different datanodes.
  * PostgreSQL detects only those within one server.
  */
+import { randomInt } from 'node:crypto';
 import type { Backend } from '../../router/servers/backend.ts';
 import { Lifecycle } from '../../system/lifecycle.ts';
 import { MARK_IN_NAME } from '../catalog/compat.ts';
 import { MAP_SETTING } from '../catalog/datanode.sql.ts';
 
-/** The first key of the advisory lock that marks a session's connections to datanodes. */
+/** The first key of the advisory lock that marks a session's connections. */
 const MARK = 0x70676f73;
 
-/**
- * Shows all coordinators whose connection this is.
- * @param pid the ID of the session's process on the gtm
- */
-export const marking = (pid: number): string =>
-  `select pg_catalog.pg_advisory_unlock_all(), pg_catalog.pg_try_advisory_lock_shared(${MARK}, ${pid})`;
+/** Shows all coordinators whose connection to a datanode this is. */
+export const marking = (mark: number): string =>
+  `select pg_catalog.pg_advisory_unlock_all(), pg_catalog.pg_try_advisory_lock_shared(${MARK}, ${mark})`;
+
+/** Likewise on the gtm, where the session's own advisory locks have to stay. */
+export const markingGtm = (mark: number, isMarked: boolean): string =>
+  `select pg_catalog.pg_${isMarked ? 'try_advisory_lock' : 'advisory_unlock'}_shared(${MARK}, ${mark})`;
+
+/** Returns a mark that is the ID of no process: Linux has none above PID_MAX_LIMIT. */
+export const spareMark = (): number => randomInt(2 ** 22 + 1, 2 ** 31);
 
 /** The processes, each with its mark. */
 const MARKED = `with marked as (
@@ -42,7 +47,7 @@ where waiter.wait_event_type operator(pg_catalog.=) 'Lock'`;
 
 /** A session of this coordinator. */
 export interface Waiting {
-  /** Its process ID on the gtm and its login role, which other roles cannot forge. */
+  /** Its mark and its login role, which other roles cannot forge. */
   readonly id: string;
   /** performance.now() when its current request began; null if the session is idle. */
   readonly waitsSince: number | null;
@@ -89,7 +94,7 @@ type OnNodes = <T>(ask: (backend: Backend, isGtm: boolean) => Promise<T>) => Pro
 
 /** Returns the ID of the session to which a server process belongs. */
 function sessionOf([pid, mark, user]: Row, backend: Backend, isGtm: boolean): string {
-  if (isGtm) return `${pid} ${user}`;
+  if (isGtm) return `${mark ?? pid} ${user}`;
   // The leading space marks a process that is no coordinator's session, and so cannot be a victim.
   return mark == null ? ` ${backend.connection.where} ${pid}` : `${mark} ${user}`;
 }
@@ -106,15 +111,24 @@ export async function waitsForLock(id: string, onNodes: OnNodes): Promise<boolea
   return answers.includes(true);
 }
 
-/** @param movers receives the sessions that wait in order to move rows (redistribute.ts), or for other DDL */
+/**
+ * @param movers receives the sessions that wait in order to move rows (redistribute.ts), or for other DDL
+ * @param local receives a session of each deadlock within the server
+ */
 async function waitsOn(
   backend: Backend,
   isGtm: boolean,
   movers: Set<string>,
+  local: Set<string>,
 ): Promise<[string, string][]> {
   const idOf = (row: Row): string => sessionOf(row, backend, isGtm);
   const rows = await backend.run(WAITING);
-  for (const row of rows) if (row.at(-1) === 't') movers.add(idOf(row));
+  // By process, as the server sees it: after a failover of the gtm, two sessions can have one mark.
+  const victims = victimsOf(rows.map((row) => [row[0]!, row[3]!]));
+  for (const row of rows) {
+    if (row.at(-1) === 't') movers.add(idOf(row));
+    if (victims.includes(row[0]!)) local.add(idOf(row));
+  }
   return rows.map((row) => [idOf(row), idOf(row.slice(3))]);
 }
 
@@ -127,9 +141,9 @@ export function watchDeadlocks(sessions: () => Iterable<Waiting>, onNodes: OnNod
     if (![...sessions()].some(isLate)) return;
     // Spare sessions that run DDL: under load, they would otherwise never lock all datanodes.
     const movers = new Set<string>();
-    const waits = await onNodes((backend, isGtm) => waitsOn(backend, isGtm, movers));
     // PostgreSQL itself ends a deadlock within one server, and may choose another victim.
-    const local = new Set(waits.flatMap((one) => victimsOf(one)));
+    const local = new Set<string>();
+    const waits = await onNodes((backend, isGtm) => waitsOn(backend, isGtm, movers, local));
     const victims = victimsOf(
       waits.flat().filter(([waiter]) => !local.has(waiter)),
       movers,

@@ -23,7 +23,7 @@ import { FUNCTION_CALL, type Traits } from '../../router/sql/traits.ts';
 import type { Lsn } from '../../system/lsn.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { MAP_SETTING } from '../catalog/datanode.sql.ts';
-import { marking } from '../commit/deadlocks.ts';
+import { marking, markingGtm, spareMark } from '../commit/deadlocks.ts';
 import { GTM } from '../nodes.ts';
 import { DatanodeSettings } from './datanode-settings.ts';
 import { SYNC } from './exchange.ts';
@@ -66,8 +66,13 @@ export class Connections implements LineHolder {
   state: SessionState = NO_STATE;
   /** Default settings for the connections to datanodes. The session's settings override them. */
   datanodeDefaults: Record<string, string> = {};
-  /** The ID of the session's process on the gtm, which identifies it among all coordinators. */
+  /** The ID of the session's process on the gtm. */
   pid = 0;
+  /**
+   * Identifies the session among all coordinators (deadlocks.ts). It is `pid`, unless the session has
+   * no process on the gtm, or has got it while it was using datanodes, which have the former mark.
+   */
+  mark = 0;
   /** The application_name of the session's login, if a connection may have begun with another. */
   #name: string | undefined;
   /** Whether the connection to the gtm was lost since the session's view was last read. */
@@ -78,8 +83,8 @@ export class Connections implements LineHolder {
   readonly #tracker = new StateTracker(true);
   readonly #lines = new Map<string, Line>();
   readonly #opening = new Map<string, Promise<Line>>();
-  /** What the datanodes get for `state` and `pid`. */
-  #applied = { of: NO_STATE, pid: 0, state: NO_STATE };
+  /** What the datanodes get for `state` and `mark`. */
+  #applied = { of: NO_STATE, mark: 0, state: NO_STATE };
   #rests = false;
   /** Whether the session has rested since the last call of mayBeIdle(). */
   #wasIdle = false;
@@ -146,13 +151,15 @@ export class Connections implements LineHolder {
   async #openGtm(isUrgent: boolean): Promise<Line> {
     const tracker = this.#tracker;
     const old = this.gtm;
-    if (old !== null && !(await this.#canLeave(old, () => true)) && !old.closed)
+    this.#markGtm(false);
+    if (old !== null && !(await this.#canLeave(old, () => true)) && !old.closed) {
+      this.#markGtm(true);
       return this.#lines.get(GTM)!;
+    }
     await this.pending;
     const isReplacement = this.#lines.size > 0;
     this.#drop(GTM);
-    // The process may soon be that of another session.
-    if (this.#lines.size === 0) this.pid = 0;
+    if (this.#lines.size === 0) this.#forgetPid();
     try {
       for (;;) {
         const { state, traces, needsNewProcess } = tracker;
@@ -204,8 +211,10 @@ export class Connections implements LineHolder {
 
   #take(gtm: Backend): Line {
     this.pid = gtm.connection.pid;
+    if (this.#lines.values().every(({ isOffered }) => isOffered)) this.mark = this.pid;
     this.#name = gtm.borrowedName ?? gtm.initialName;
     const line = this.#add(GTM, gtm);
+    this.#markGtm(true);
     // A server process checks the version of the map only once per table (datanode.sql.ts), so one
     // that another session has used might not refuse an outdated map.
     const map = this.state.settings[MAP_SETTING];
@@ -214,6 +223,18 @@ export class Connections implements LineHolder {
       if (isOutdated || this.#lines.has(node)) backend.terminate();
       else if (!backend.closed) this.#add(node, backend);
     return line;
+  }
+
+  /** The gtm needs a mark only if that is not the ID of its process. It would count as a tie. */
+  #markGtm(isMarked: boolean): void {
+    const { gtm, mark } = this;
+    if (mark !== this.pid) gtm?.runPlainly(markingGtm(mark, isMarked)).catch(() => gtm.cut());
+  }
+
+  /** Another session may get a process with that ID, also on the gtm's next primary. */
+  #forgetPid(): void {
+    this.pid = 0;
+    this.mark = spareMark();
   }
 
   #add(node: string, backend: Backend): Line {
@@ -266,23 +287,23 @@ export class Connections implements LineHolder {
     backend.state = null;
     await (this.datanodeSettings.applyLocally(backend, wanted.settings) ??
       Promise.all([
-        backend.run(`reset session authorization; reset role; reset all; ${marking(this.pid)}`),
+        backend.run(`reset session authorization; reset role; reset all; ${marking(this.mark)}`),
         restoreState(backend, wanted),
       ]));
     backend.state = wanted;
   }
 
   get #wanted(): SessionState {
-    const { state, pid } = this;
-    if (this.#applied.of !== state || this.#applied.pid !== pid) {
+    const { state, mark } = this;
+    if (this.#applied.of !== state || this.#applied.mark !== mark) {
       const settings = {
         ...(this.#name !== undefined && { application_name: this.#name }),
         ...this.datanodeDefaults,
         ...state.settings,
         // A connection that has another session's mark thus has other settings too.
-        'pgorbit.session': String(pid),
+        'pgorbit.session': String(mark),
       };
-      this.#applied = { of: state, pid, state: { settings, tie: null } };
+      this.#applied = { of: state, mark, state: { settings, tie: null } };
     }
     return this.#applied.state;
   }
@@ -353,6 +374,8 @@ export class Connections implements LineHolder {
     const tracker = this.#tracker;
     this.#rests = true;
     tracker.transactionEnded();
+    this.#markGtm(false);
+    if (gtm !== null) this.mark = this.pid;
     if (gtm === null || tracker.stale !== 'yes' || tracker.reading !== null) return this.#offer();
     // Read the state at once, because the session would not survive its server without it.
     this.#isSoiled = true;
@@ -361,6 +384,7 @@ export class Connections implements LineHolder {
 
   /** A request begins. `pending` has to be awaited first. */
   wake(): void {
+    if (this.#rests && this.pid !== 0 && this.gtm === null) this.#forgetPid();
     this.#rests = this.#wasIdle = false;
   }
 
@@ -431,7 +455,7 @@ export class Connections implements LineHolder {
     this.#lines.clear();
     park(gtm, datanodes, this.#isSoiled || state === null);
     this.#isSoiled = false;
-    this.pid = 0;
+    this.#forgetPid();
     gtm.user = null;
     gtm.state = state;
     this.nodes.release(GTM, gtm, true);
@@ -440,7 +464,7 @@ export class Connections implements LineHolder {
 
   #dropAll(): void {
     for (const node of this.#lines.keys()) this.#drop(node);
-    this.pid = 0;
+    this.#forgetPid();
   }
 
   lost({ node, backend }: Line, { error }: Loss): void {

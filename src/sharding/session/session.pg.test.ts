@@ -6,6 +6,7 @@ import { cancel, failure, value } from '../../router/testing/test-router.ts';
 import { quickPassword } from '../../router/testing/test-server.ts';
 import { sleep } from '../../system/lifecycle.ts';
 import { suiteVersions } from '../../wal/testing/postgres.ts';
+import { marking } from '../commit/deadlocks.ts';
 import { GTM } from '../nodes.ts';
 import { describeEngines } from '../testing/engines.ts';
 import { TestShards } from '../testing/test-shards.ts';
@@ -183,18 +184,46 @@ describeEngines(suiteVersions(18), (engine, version) => {
     expect(new Set(counts)).toEqual(new Set([20]));
   });
 
+  /** Returns the statements that lock a row on dn1 and on dn2. */
+  async function rowLocks(): Promise<[string, string]> {
+    const { rows } = await admin.query("execute direct on (dn1, dn2) 'select min(id) from t'");
+    const lock = (row: number): string => `update t set n = n where id = ${rows[row].min}`;
+    return [lock(0), lock(1)];
+  }
+
   it.runIf(engine === 'postgres')(
     'ends a deadlock between sessions that have moved (only with the default engine)',
     async () => {
       const pair = [await connect(asAnn), await connect(asAnn)];
-      const { rows } = await admin.query("execute direct on (dn1, dn2) 'select min(id) from t'");
-      const update = (i: number, row: number): Promise<unknown> =>
-        pair[i]!.query(`update t set n = n where id = ${rows[row].min}`);
+      const locks = await rowLocks();
+      const update = (i: number, row: number): Promise<unknown> => pair[i]!.query(locks[row]!);
       for (const i of [0, 1]) await update(i, i);
       await finish(await crowd());
       for (const i of [0, 1]) await pair[i]!.query('begin').then(() => update(i, i));
       const results = await Promise.all([failure(update(0, 1)), failure(update(1, 0))]);
       expect(new Set(results)).toEqual(new Set(['40P01', undefined]));
+    },
+  );
+
+  it.runIf(engine === 'postgres')(
+    'ends a deadlock although another session has the same mark (only with the default engine)',
+    async () => {
+      const [first, second] = await rowLocks();
+      const [one, other] = [await connect(), await connect()];
+      await one.query(`begin; ${first}`);
+      await other.query(`begin; ${second}`);
+      // It stands for a session whose process on the gtm's former primary had the same ID.
+      const { port } = shards.servers.get('dn1')!;
+      const namesake = await connect({ port });
+      await namesake.query(marking(Number(await value(one, 'select pg_backend_pid()'))));
+      const queued = namesake.query('begin; lock t; rollback');
+      await expect.poll(waitingForLocks).toBe(1);
+      const results = await Promise.all([
+        failure(one.query(`${second}; rollback`)),
+        failure(other.query(`${first}; rollback`)),
+      ]);
+      expect(results).toContain('40P01');
+      await queued;
     },
   );
 
@@ -368,4 +397,37 @@ describeEngines(suiteVersions(18), (engine, version) => {
     expect(await ended).toBe('57P01');
     expect(await value(session, 'select current_user')).toBe('pg_monitor');
   });
+
+  it.runIf(engine === 'postgres')(
+    'tells sessions apart after the gtm has restarted (only with the default engine)',
+    async () => {
+      const [first, second] = await rowLocks();
+      const gtm = shards.servers.get(GTM)!;
+      const marks = "select string_agg(objid::text, ' ') from pg_locks where locktype = 'advisory'";
+      const marksOf = async (node: string): Promise<string[]> =>
+        String(await shards.servers.get(node)!.value(marks)).split(' ');
+      const [spanning, busy] = [await connect(), await connect({ port: roomy })];
+      await spanning.query(`begin; ${first}`);
+      await busy.query('begin');
+      await busy.query(second);
+      const before = await marksOf('dn2');
+      await gtm.stop();
+      await gtm.start();
+
+      // Another session may get the ID of the lost process.
+      for (const sql of ['rollback', 'begin', second]) await busy.query(sql);
+      expect(before).not.toEqual(expect.arrayContaining(await marksOf('dn2')));
+
+      // Both get a new process while they have locks on a datanode.
+      await busy.query('select pg_advisory_xact_lock(1)');
+      const results = await Promise.all([
+        failure(spanning.query('select pg_advisory_xact_lock(1)')),
+        failure(busy.query(first)),
+      ]);
+      expect(new Set(results)).toEqual(new Set(['40P01', undefined]));
+      await finish([spanning, busy]);
+      for (const one of [spanning, busy])
+        expect(await value(one, `${marks} and pid = pg_backend_pid()`)).toBeNull();
+    },
+  );
 });

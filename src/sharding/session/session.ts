@@ -197,7 +197,7 @@ export class Session implements ClientSession, Waiting {
   }
 
   get id(): string {
-    return `${this.gtmPid} ${this.user}`;
+    return `${this.#connections.mark} ${this.user}`;
   }
 
   /** The ID of the session's process on the gtm; 0 if it has none. */
