@@ -199,6 +199,104 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     expect(await value(client, `select ${where}, a from changing`)).toBe(onPrimary());
   });
 
+  describe('after DDL that bypasses the router', () => {
+    const LOCK = 'pg_try_advisory_lock(4711)';
+    const LOCKING = `create or replace view redone as select ${LOCK} as a`;
+    const read = `select ${where}, a from redone`;
+    const locks = `select count(*) from pg_locks where locktype = 'advisory'`;
+    const replayed = async (): Promise<void> => {
+      await primary.value('select pg_switch_wal()');
+      const lsn = await primary.value('select pg_current_wal_flush_lsn()');
+      await replica.until(`select (pg_last_wal_replay_lsn() >= '${lsn}')::text`, 'true');
+    };
+    const directly = async (sql: string): Promise<void> => {
+      const direct = await primary.connect();
+      await direct.query(`set role ann; ${sql}`).finally(() => direct.end());
+      await replayed();
+    };
+    const reader = async (sql = read, kind = 'view', options = {}): Promise<Client> => {
+      await directly(`create schema ann; create ${kind} redone as select true as a`);
+      const client = await connect(options);
+      await settled(client, sql);
+      return client;
+    };
+    afterEach(async () => {
+      await routers.pop()?.stop();
+      await directly('drop schema ann cascade');
+    });
+
+    it.each([
+      ['view', LOCKING, {}],
+      ['view', LOCKING, { consistency: 'session' }],
+      ['view', 'create or replace view redone as select last_value > 0 as a from numbers', {}],
+      [
+        'view',
+        `create or replace rule "_RETURN" as on select to redone do instead select ${LOCK} as a`,
+        {},
+      ],
+      ['table', `drop table redone; ${LOCKING}`, {}],
+      [
+        'table',
+        `create policy p on redone using (${LOCK});
+          alter table redone enable row level security, force row level security`,
+        {},
+      ],
+    ])('reads a %s on the primary after %s (%o)', async (kind, ddl, options) => {
+      const client = await reader(read, kind, options);
+      await directly(ddl);
+      expect(await value(client, read)).toBe(onPrimary());
+      expect(await replica.value(locks)).toBe('0');
+      await client.query('insert into t values (1)');
+    });
+
+    it('notices a view that comes earlier in search_path', async () => {
+      const sql = `select ${where} from plain limit 1`;
+      const client = await reader(sql);
+      await directly(`create view ann.plain as select ${LOCK}`);
+      expect(await value(client, sql)).toBe(onPrimary());
+    });
+
+    it('repeats a read that has waited for the DDL', async () => {
+      const client = await reader(read, 'view', { consistency: 'eventual' });
+      const direct = await primary.connect();
+      await direct.query(`set role ann; begin; ${LOCKING}`);
+      await replayed();
+      const waiting = value(client, read);
+      await replica.until('select count(*) from pg_locks where not granted', '1');
+      await direct.query('commit').finally(() => direct.end());
+      expect(await waiting).toBe(onPrimary());
+    });
+
+    it('moves a transaction that begins with the view, and refuses it in another', async () => {
+      const [begun, fresh] = [await reader(), await routers[0]!.connect()];
+      await expect
+        .poll(async () => {
+          await begun.query('rollback');
+          await begun.query(BEGIN_READING);
+          return value(begun, `select ${where}`);
+        })
+        .toBe(onReplica());
+      await directly(LOCKING);
+      expect(await failure(begun.query(read))).toBe('25006');
+      await fresh.query(BEGIN_READING);
+      expect(await value(fresh, read)).toBe(onPrimary());
+      expect(await value(fresh, 'show transaction_isolation')).toBe('repeatable read');
+      expect(await replica.value(locks)).toBe('0');
+    });
+
+    it('fails a read that is too long to be repeated', async () => {
+      const long = `${read}, generate_series(1, 10000)`;
+      const client = await reader(long);
+      await directly('create or replace view redone as select false as a');
+      expect((await client.query(long)).rows).toHaveLength(10_000);
+      await settled(client, long);
+      await directly(LOCKING);
+      // The primary answers if the router finds the replica behind.
+      expect(await value(client, long).catch(({ code }) => code)).toBeOneOf(['40001', onPrimary()]);
+      expect(await value(await routers[0]!.connect(), long)).toBe(onPrimary());
+    });
+  });
+
   it('keeps a database in use while its client reads on a replica', async () => {
     await primary.value('create database in_use');
     await connect({ unusedMs: 0 });

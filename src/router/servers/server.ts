@@ -3,6 +3,7 @@ import { PgorbitError } from '../../system/errors.ts';
 import type { Lsn } from '../../system/lsn.ts';
 import type { ClientConnection } from '../../wire/client.ts';
 import { LateLogins } from '../../wire/late-logins.ts';
+import type { Table } from '../admin-tables.ts';
 import { Backend } from './backend.ts';
 import { BackendPool } from './backend-pool.ts';
 import { Durability } from './durability.ts';
@@ -129,3 +130,16 @@ export const keepsUp = ({ answers, lagMs }: Server): boolean => answers && lagMs
 /** A replica that is a second behind gets half as many sessions as one that keeps up. */
 export const burdenOf = ({ pool, lagMs }: Server): number =>
   (1 + pool.size - pool.free + pool.waiting) * (1 + lagMs / 1_000);
+
+/** For the command SHOW SERVERS. */
+export const rowOf = (server: Server): Table[number] => ({
+  member: server.address.member,
+  role: server.isPrimary ? 'primary' : 'replica',
+  host: server.address.host,
+  port: server.address.port,
+  connections: server.pool.size,
+  free: server.pool.free,
+  waiting: server.pool.waiting,
+  transactions: server.transactions,
+  lag_ms: server.answers ? Math.round(server.lagMs) : null,
+});

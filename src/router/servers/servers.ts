@@ -26,6 +26,7 @@ import {
   newServer,
   poolsOf,
   positionOf,
+  rowOf,
   serves,
   SILENT_MS,
   type Server,
@@ -437,6 +438,17 @@ export class Servers {
     });
   }
 
+  /**
+   * Returns a further connection to the same server, beyond the limit: all others may belong to
+   * transactions that wait for this one.
+   * @throws the refusal of a full server
+   */
+  acquireBeside(backend: Backend, login: Login): Promise<Backend> {
+    const server = this.#serverOf.get(backend)!;
+    const until = performance.now() + CHECK_WAIT_MS;
+    return server.reserve.acquire(this.#kindOf(login, server, true), { state: NO_STATE }, until);
+  }
+
   /** Whether acquire() would choose the replica of this connection. */
   async suits(backend: Backend, login: Login, options: AcquireOptions): Promise<boolean> {
     return (await this.#reader(options, login)) === this.#serverOf.get(backend);
@@ -642,17 +654,7 @@ export class Servers {
 
   /** For the command SHOW SERVERS. */
   table(): Table {
-    return [...this.#servers.values()].map((server) => ({
-      member: server.address.member,
-      role: server === this.#primary ? 'primary' : 'replica',
-      host: server.address.host,
-      port: server.address.port,
-      connections: server.pool.size,
-      free: server.pool.free,
-      waiting: server.pool.waiting,
-      transactions: server.transactions,
-      lag_ms: server.answers ? Math.round(server.lagMs) : null,
-    }));
+    return [...this.#servers.values()].map(rowOf);
   }
 
   /**

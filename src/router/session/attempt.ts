@@ -4,9 +4,11 @@
  * sessions have used.
  */
 import type { Backend, TransactionStatus } from '../servers/backend.ts';
+import type { Traits } from '../sql/traits.ts';
 
 /** A longer answer is passed on, and the read can then no longer be repeated. */
 const HELD_BYTES = 16 * 1024;
+const READY_BYTES = 6;
 /** Cancellations, time limits and exhausted resources would only burden the primary, too. */
 const FINAL = /^(?:57014|53|54)/;
 
@@ -18,7 +20,13 @@ export class Attempt {
   readonly modes: readonly string[] | null;
   /** Conversation.request of the request. */
   readonly number: number;
-  readonly #answers: Buffer[] = [];
+  /** The statements that run on a replica because a cache says that they only read. */
+  readonly assumed = new Set<Traits>();
+  /** What the replica has said about them afterwards. */
+  verdict: 'none' | 'awaited' | 'confirmed' | 'refuted' = 'none';
+  /** Whether the client has got a part of the answers. */
+  isPartlyPassed = false;
+  #answers: Buffer[] = [];
   #length = 0;
 
   constructor(before: Pick<Attempt, 'request' | 'backend' | 'status' | 'modes' | 'number'>) {
@@ -33,6 +41,15 @@ export class Attempt {
   hold(bytes: Buffer): boolean {
     this.#answers.push(bytes);
     return (this.#length += bytes.length) <= HELD_BYTES;
+  }
+
+  /** Gives up what is held, except for the last bytes, which may be ReadyForQuery. */
+  takeMost(): Buffer {
+    const { answers } = this;
+    this.#answers = [Buffer.from(answers.subarray(-READY_BYTES))];
+    this.#length = READY_BYTES;
+    this.isPartlyPassed = true;
+    return answers.subarray(0, -READY_BYTES);
   }
 
   get answers(): Buffer {

@@ -3,7 +3,6 @@ import type { Lsn } from '../../system/lsn.ts';
 import type { Backend } from '../servers/backend.ts';
 import type { ReadOnlyStatements } from '../sql/read-only.ts';
 import type { Need, AcquireOptions } from '../servers/servers.ts';
-import type { Run } from '../sql/stored-code.ts';
 
 /** `split` sends reads to replicas, and all else to the primary. */
 export type Endpoint = Need | 'split';
@@ -13,6 +12,9 @@ export type Endpoint = Need | 'split';
  * made before the read began (`global`), or just some earlier state (`eventual`).
  */
 export type Consistency = 'session' | 'global' | 'eventual';
+
+/** Provides a connection that is outside a transaction, for as long as the work takes. */
+export type Loan = <T>(work: (backend: Backend) => Promise<T>) => Promise<T>;
 
 export interface Backends {
   readonly endpoint: Endpoint;
@@ -33,8 +35,11 @@ export interface Backends {
   isRunning(backend: Backend): Promise<boolean>;
   /** As in Durability. */
   confirm(backend: Backend): Promise<void> | undefined;
-  /** Runs the router's own queries on some other connection of the session's user. */
-  borrow(need: Need): Run;
+  /**
+   * For the router's own queries on some other connection of the session's user.
+   * @param where a connection stands for its server, as in Servers.acquireBeside()
+   */
+  borrow(where: Need | Backend): Loan;
   /** False on a standby site, and while the primary is stopped on purpose or given up. */
   expectsPrimary(): boolean;
   hasReplicas(): boolean;

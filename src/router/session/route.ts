@@ -2,19 +2,25 @@
  * Chooses the kind of server for each request of a session. A transaction stays on its server once
  * it has run something. Until then it consists only of its modes, and can begin anew elsewhere.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Lsn } from '../../system/lsn.ts';
 import type { Backend, TransactionStatus } from '../servers/backend.ts';
-import type { Backends } from './backends.ts';
+import type { Attempt } from './attempt.ts';
+import type { Backends, Loan } from './backends.ts';
 import type { Request } from './requests.ts';
 import type { AcquireOptions, Need } from '../servers/servers.ts';
 import { snapshotIn } from '../servers/snapshots.ts';
+import { isLockTimeout, readStamps, RETRY_LOCKED_MS } from './stamps.ts';
 import type { StateTracker } from './state-tracker.ts';
 import { isNewlyRedefined } from '../sql/read-only.ts';
+import type { Effects, Run, StoredCode } from '../sql/stored-code.ts';
 import { namesAnything, type Traits } from '../sql/traits.ts';
 import type { Step } from './transaction.ts';
 
 /** For how long a session reads on the primary after a replica has failed one of its reads. */
 const AVOID_MS = 1_000;
+/** For how long a lookup is repeated while DDL locks a table, if the primary is no way out. */
+const LOCKED_MS = 10_000;
 const NO_MODES: readonly string[] = [];
 const ONE_SNAPSHOT = 'isolation level repeatable read';
 
@@ -124,7 +130,9 @@ export class Route {
       if (readOnly.isDue(traits))
         void readOnly.check(
           traits,
-          backends.borrow(isNewlyRedefined() && backends.expectsPrimary() ? 'write' : 'read'),
+          runOn(
+            backends.borrow(isNewlyRedefined() && backends.expectsPrimary() ? 'write' : 'read'),
+          ),
         );
     if (this.#avoids !== 0 && this.#isAvoiding()) return false;
     let modes = this.modes!;
@@ -157,11 +165,41 @@ export class Route {
   /** Sends the request to the primary instead. Returns false if there is no such choice. */
   leavesReplica(backend: Backend): boolean {
     if (!this.isSplitReplica(backend) || !this.#backends.expectsPrimary()) return false;
+    this.#avoidReplicas();
+    return true;
+  }
+
+  #avoidReplicas(): void {
     this.#need = 'write';
     this.#avoids = 'next';
     // The primary may show the session what the replica lacks.
     this.#unseen = true;
-    return true;
+  }
+
+  /**
+   * Whether the statements of an answered attempt have only read. A question before them would miss
+   * the DDL for whose lock they have waited. If not, the request is undone, and the next one goes to
+   * the primary.
+   */
+  async confirms({ backend, assumed, isPartlyPassed }: Attempt): Promise<boolean> {
+    const backends = this.#backends;
+    const statements = [...assumed];
+    const isIdle = backend.status === 'I';
+    const loan: Loan = isIdle ? (work) => work(backend) : backends.borrow(backend);
+    const ask = async (): Promise<boolean> => {
+      for (const [i, effects] of (await effectsNow(backend.code, statements, loan)).entries())
+        if (!(await backends.readOnly.confirm(statements[i]!, effects, runOn(loan)))) return false;
+      return true;
+    };
+    backend.resume();
+    const mustWait = isPartlyPassed || !backends.expectsPrimary();
+    if (await (mustWait ? outwaitLocks(ask) : ask()).catch(() => false)) return true;
+    this.#avoidReplicas();
+    // The session had no lock before, or else it could not have come here.
+    await backend
+      .run(`${isIdle ? '' : 'rollback; '}select pg_catalog.pg_advisory_unlock_all()`)
+      .catch(() => backend.cut());
+    return false;
   }
 
   /** A statement is about to run. */
@@ -178,23 +216,30 @@ export class Route {
   /**
    * Whether a statement must not run on the replica that has its transaction. A promise means that
    * its stored code is being looked up.
+   * @param attempt that of the statement's request, for which confirms() is going to be called
    */
-  forbids(traits: Traits): boolean | Promise<boolean> {
+  forbids(traits: Traits, backend: Backend, attempt: Attempt | null): boolean | Promise<boolean> {
     const backends = this.#backends;
     const { readOnly } = backends;
     if (traits.needsPrimary) return true;
     // Outside the transaction, only what provably reads may run on the replica, and it may be stale.
     const isOutside = this.#hasEnded || traits.steps.slice(0, -1).some(isEnd);
-    if (isOutside) return this.#isGlobal || !readOnly.mayRunOnReplica(traits);
-    if (readOnly.mayRunOnReplica(traits) || !namesAnything(traits)) return false;
-    // The replica's connections may all belong to transactions that wait here.
-    const run = backends.borrow(backends.expectsPrimary() ? 'write' : 'read');
-    return (
-      readOnly.code.effectsOf(traits)?.needsPrimary ??
-      readOnly.code.lookUp([traits], run).then(
-        ([effects]) => effects!.needsPrimary,
-        () => true,
-      )
+    if (isOutside && (this.#isGlobal || !readOnly.mayRunOnReplica(traits))) return true;
+    if (!namesAnything(traits)) return false;
+    if (attempt !== null && readOnly.mayRunOnReplica(traits)) {
+      attempt.assumed.add(traits);
+      return false;
+    }
+    // The transaction's own snapshot may show older catalogs than those that the statement uses.
+    const ask = (): Promise<Effects[]> =>
+      effectsNow(backend.code, [traits], backends.borrow(backend)).catch((error: unknown) => {
+        if (isLockTimeout(error)) throw error;
+        const loan = backends.borrow(backends.expectsPrimary() ? 'write' : 'read');
+        return effectsNow(readOnly.code, [traits], loan);
+      });
+    return outwaitLocks(ask).then(
+      ([effects]) => effects!.needsPrimary,
+      () => true,
     );
   }
 
@@ -243,6 +288,27 @@ export class Route {
       snapshot: this.#isCommon ? this.#snapshot : undefined,
     };
   }
+}
+
+const runOn =
+  (loan: Loan): Run =>
+  (sql) =>
+    loan((backend) => backend.runPlainly(sql));
+
+/** Includes all DDL that the server has at this moment. */
+const effectsNow = (code: StoredCode, statements: Traits[], loan: Loan): Promise<Effects[]> =>
+  code.lookUp(statements, runOn(loan), {
+    asOf: performance.now(),
+    readStamps: (names) => loan((backend) => readStamps(backend, names)),
+  });
+
+async function outwaitLocks<T>(ask: () => Promise<T>): Promise<T> {
+  for (const until = performance.now() + LOCKED_MS; ; await sleep(RETRY_LOCKED_MS))
+    try {
+      return await ask();
+    } catch (error) {
+      if (!isLockTimeout(error) || performance.now() > until) throw error;
+    }
 }
 
 const isEnd = (step: Step | undefined): step is 'commit' | 'rollback' =>

@@ -42,6 +42,13 @@ const NEEDS_PRIMARY: ServerError = {
   hint: 'Make it the first statement of the transaction, or begin the transaction without READ ONLY.',
 };
 
+const REDEFINED: FatalError = {
+  code: '40001',
+  message: 'terminating connection because a query that ran on a replica may need the primary',
+  detail: 'An object that it uses has been redefined, or is locked.',
+  hint: 'Discard its rows, connect again, and repeat it.',
+};
+
 const STOPPED: ServerError = {
   severity: 'ERROR',
   code: CANCELED.code,
@@ -120,7 +127,8 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
       () => this.conversation.isUnsynced && this.#expectsAnswers && this.send(FLUSH),
     );
     answerAfterEnd(socket, {
-      owesAnswers: () => !this.hasEnded && (this.isWaiting || this.#expectsAnswers),
+      owesAnswers: () =>
+        !this.hasEnded && (this.isWaiting || this.#isConfirming || this.#expectsAnswers),
       isMidMessage: () => this.backend?.isMidMessage === true,
     });
     readFrom(socket, (chunk) => this.#receive(chunk));
@@ -130,6 +138,8 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
   /** Ends the session with an error, as when a server is shut down. */
   end(error: FatalError): void {
     if (this.hasEnded) return;
+    if (this.#attempt?.isPartlyPassed === true && this.#attempt.verdict === 'none')
+      this.#passAttemptOn();
     this.#client.end(errorResponse({ ...error, severity: 'FATAL' }));
     this.#client.destroySoon();
     this.#leave();
@@ -173,7 +183,10 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     return this.#lease.backend;
   }
   get isIdle(): boolean {
-    return this.#isAnswered && !this.#intake.isMidMessage;
+    return this.#isAnswered && !this.#intake.isMidMessage && !this.#isConfirming;
+  }
+  get #isConfirming(): boolean {
+    return this.#attempt?.verdict === 'awaited';
   }
   get #isAnswered(): boolean {
     return !this.conversation.isBusy && !this.conversation.isUnsynced;
@@ -199,7 +212,13 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
   // ------------------------------------------------------------------ the server connection
 
   reply(bytes: Buffer): boolean {
-    if (this.#attempt !== null) return this.#attempt.hold(bytes) || this.#passAttemptOn();
+    const attempt = this.#attempt;
+    if (attempt === null) return this.#pass(bytes);
+    if (attempt.hold(bytes)) return true;
+    return attempt.assumed.size > 0 ? this.#pass(attempt.takeMost()) : this.#passAttemptOn();
+  }
+
+  #pass(bytes: Buffer): boolean {
     this.meter.totals.sent += bytes.length;
     return bytes.length === 0 || this.#write(bytes);
   }
@@ -230,12 +249,13 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
 
   answered(): void {
     const { backend } = this;
-    if (backend === null || backend.closed) return;
+    if (backend === null || backend.closed || this.#isConfirming) return;
     this.#lease.answered(backend);
     if (this.#isAnswered) {
       backend.showsRows = false;
       this.meter.answered(this.conversation.status === 'I');
-      if (this.#attempt !== null && this.#repeats(this.#attempt)) return;
+      const attempt = this.#attempt;
+      if (attempt !== null && (this.#confirms(attempt) || this.#repeats(attempt))) return;
     }
     if (awaitsAnswers(this.#gate)) this.#resume('resume');
     if (this.backend !== backend || !this.#lease.rests) return;
@@ -252,7 +272,8 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     if (error?.code === UNCONFIRMED) return this.#lose(error, partly, error);
     // The shutdown of a replica looks like pg_terminate_backend(), whose read is not to be repeated.
     const attempt = this.#attempt;
-    if (attempt === null || !isTermination(error)) return this.#lose(error, partly);
+    if (attempt === null || attempt.isPartlyPassed || !isTermination(error))
+      return this.#lose(error, partly);
     void this.#backends
       .isRunning(attempt.backend)
       .then((isRunning) => this.#lose(error, partly, isRunning ? STOPPED : undefined));
@@ -275,12 +296,31 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     else this.#afterInput();
   }
 
+  /** Returns whether an answered attempt has to wait for Route.confirms(). */
+  #confirms(attempt: Attempt): boolean {
+    const { errorCode } = this.conversation;
+    if (attempt.verdict !== 'none' || attempt.assumed.size === 0) return false;
+    if (errorCode !== null && !isWorthRepeating(errorCode)) return false;
+    attempt.verdict = 'awaited';
+    if (attempt.isPartlyPassed) this.#pass(attempt.takeMost());
+    void this.#route.confirms(attempt).then((isConfirmed) => {
+      attempt.verdict = isConfirmed ? 'confirmed' : 'refuted';
+      if (!isConfirmed && attempt.isPartlyPassed) this.end(REDEFINED);
+      else if (this.backend === null) this.#afterInput();
+      else this.answered();
+    });
+    return true;
+  }
+
   /** Ends an attempt whose request is answered. Returns whether the request is repeated. */
   #repeats(attempt: Attempt): boolean {
     const { conversation } = this;
     const { errorCode } = conversation;
     const repeats = this.#route.isSplitReplica(attempt.backend)
-      ? isWorthRepeating(errorCode) && this.#route.leavesReplica(attempt.backend)
+      ? attempt.verdict === 'refuted' ||
+        (!attempt.isPartlyPassed &&
+          isWorthRepeating(errorCode) &&
+          this.#route.leavesReplica(attempt.backend))
       : this.#lease.retriesInNewProcess(attempt.backend, errorCode);
     if (!repeats) {
       this.#passAttemptOn();
@@ -322,6 +362,7 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
   #afterInput(): void {
     const attempt = this.#attempt;
     if (attempt === null || this.backend !== null || !this.#isAnswered || this.hasEnded) return;
+    if (this.#isConfirming) return;
     if (!this.#repeats(attempt) && awaitsAnswers(this.#gate)) this.#resume('resume');
   }
 
@@ -519,7 +560,8 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     // A failed transaction refuses the statement by itself. One that is not parsed may end it.
     if (this.conversation.status === 'E' && traits.steps[0] === 'work') return null;
     const { kind } = this.#result;
-    const forbids = kind === 'none' ? this.#route.forbids(traits) : kind !== 'allowed';
+    const forbids =
+      kind === 'none' ? this.#route.forbids(traits, backend, this.#attempt) : kind !== 'allowed';
     if (forbids instanceof Promise)
       return this.#wait(async () => ({ kind: (await forbids) ? 'refused' : 'allowed' }));
     if (!forbids) return null;

@@ -94,9 +94,11 @@ export class RouterSessions implements Sessions {
       release: (backend, usable) => servers.release(backend, usable),
       isRunning: (backend) => servers.acceptsLogins(backend),
       confirm: (backend) => servers.confirm(backend),
-      borrow: (need) => async (sql) => {
-        const backend = await servers.acquire(login, { ...ANY_STATE, need });
-        return backend.runPlainly(sql).finally(() => servers.release(backend, true));
+      borrow: (where) => async (work) => {
+        const backend = await (typeof where === 'string'
+          ? servers.acquire(login, { ...ANY_STATE, need: where })
+          : servers.acquireBeside(where, login));
+        return work(backend).finally(() => servers.release(backend, true));
       },
       expectsPrimary: () => servers.expectsPrimary,
       hasReplicas: () => servers.hasReplicas,

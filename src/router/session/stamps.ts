@@ -20,7 +20,8 @@ const [PRESENT, DOUBTFUL] = [
 const SNAPSHOT = 'select pg_catalog.pg_current_snapshot()';
 const SETTINGS = `set local search_path = pg_catalog, pg_temp; set local jit = off; set local lock_timeout = 20;
   set local enable_seqscan = off; set local plan_cache_mode = force_generic_plan; set local statement_timeout = 0`;
-const LOCK_NOT_AVAILABLE = '55P03';
+export const isLockTimeout = (error: unknown): boolean =>
+  error instanceof UpstreamError && error.state === '55P03';
 /** How long no session asks again after one has found a catalog locked. */
 export const RETRY_LOCKED_MS = 250;
 
@@ -40,8 +41,7 @@ export async function readStamps(backend: Backend, names: readonly string[]): Pr
   const [first, ...rows] = await backend.runPlainly(statements.join('; ')).catch((error) => {
     // PREPARE may have failed, or stored code may have run DEALLOCATE.
     backend.prepared.set(STAMPS_NAME, DOUBTFUL);
-    if (error instanceof UpstreamError && error.state === LOCK_NOT_AVAILABLE)
-      backend.code.lockedUntil = performance.now() + RETRY_LOCKED_MS;
+    if (isLockTimeout(error)) backend.code.lockedUntil = performance.now() + RETRY_LOCKED_MS;
     throw error;
   });
   const stamps = names.map(() => '');

@@ -1,13 +1,14 @@
 /**
  * Decides whether a statement may run on a replica: everything that it names has to be known not to
- * write. The answer comes from the catalogs of the database, and is kept for some seconds.
+ * write. The answer comes from the catalogs of the database, and is kept for some seconds. Since
+ * DDL may bypass this process, each use of it has to be confirmed.
  */
 import { quoteLiteral } from '../../engine/quote.ts';
 import { traitsOf } from './statement.ts';
-import { StoredCode, type Run } from './stored-code.ts';
+import { StoredCode, type Effects, type Run } from './stored-code.ts';
 import type { Traits } from './traits.ts';
 
-/** How long a result is cached, and so how long a changed view or function can go unnoticed. */
+/** How long a result is cached. */
 const KEPT_MS = 10_000;
 
 let redefinedAt = -Infinity;
@@ -22,10 +23,12 @@ export const isNewlyRedefined = (): boolean => performance.now() - redefinedAt <
 
 export class ReadOnlyStatements {
   readonly #known = new WeakMap<Traits, { at: number; readOnly: boolean }>();
-  /** For the statements of a read-only transaction that are not known to be such. */
+  /** For the statements of a read-only transaction, if their replica has no connection to spare. */
   readonly code = new StoredCode();
   /** For check(), which may wait for a connection that a user of `code` has. */
   readonly #checked = new StoredCode();
+  /** The results of confirm(). A change of the code leads to other Effects. */
+  readonly #confirmed = new WeakSet<Effects>();
 
   /** Returns false for a statement that has not been checked yet. */
   mayRunOnReplica(traits: Traits): boolean {
@@ -57,9 +60,27 @@ export class ReadOnlyStatements {
     if (!(await isReadOnly(traits, run, new Set()))) return false;
     // Its types can lead to casts, comparisons and constraints that it does not name.
     const [effects] = await this.#checked.lookUp([traits], run);
-    return !effects!.needsPrimary && !effects!.dependsOnServer;
+    return suitReplica(effects!);
+  }
+
+  /**
+   * Whether the statement still only reads. If not, it runs on the primary until the next check.
+   * @param effects as the statement's replica has them now
+   * @throws the errors of `run`
+   */
+  async confirm(traits: Traits, effects: Effects, run: Run): Promise<boolean> {
+    if (this.#confirmed.has(effects)) return true;
+    const briefly: Run = (sql) =>
+      run(`set local lock_timeout = 20; set local statement_timeout = 0; ${sql}`);
+    const readOnly = suitReplica(effects) && (await isReadOnly(traits, briefly, new Set()));
+    if (readOnly) this.#confirmed.add(effects);
+    else this.#known.set(traits, { at: performance.now(), readOnly });
+    return readOnly;
   }
 }
+
+const suitReplica = (effects: Effects): boolean =>
+  !effects.needsPrimary && !effects.dependsOnServer;
 
 const EQ = 'operator(pg_catalog.=)';
 
