@@ -22,6 +22,9 @@ export interface GateOptions {
 const POLL_MS = 20;
 /** How long a login to a new database waits for the agent to install Citus there. */
 const SET_UP_MS = 25_000;
+/** A server listens on IP addresses. If the manifest names its host, Citus knows it by that name. */
+const ADDRESSES = `select current_setting(name), current_setting('port')
+from unnest(array['citus.local_hostname', 'listen_addresses']) as name`;
 
 export class Gate {
   readonly #options: GateOptions;
@@ -101,23 +104,29 @@ export class Gate {
     const end = performance.now() + this.#options.waitMs;
     let inDoubt: string[] | null = null;
     for (; this.#options.datanodes().includes(node); await sleep(POLL_MS)) {
+      let obstacle: string | null = null;
       try {
         const [datanode, gtm] = await onAll([this.#reach(node), this.#reach(GTM)]);
         const prepared = await this.preparedOn(node);
         inDoubt = prepared.filter((gid) => inDoubt?.includes(gid) ?? true);
-        const actual = await datanode.run(
-          "select current_setting('listen_addresses'), current_setting('port')",
-        );
+        const actual = await datanode.run(ADDRESSES);
         const known = await gtm.run(
           `select nodename, nodeport from pg_dist_node where noderack = ${quoteLiteral(node)}`,
         );
-        if (inDoubt.length === 0 && actual.join() === known.join())
-          return void this.#checked.set(node, [datanode, gtm]);
+        if (!actual.some((one) => one.join() === known.join()))
+          obstacle = `Its primary is at ${actual[0]!.join(' port ')}, but pg_dist_node has ${known[0]?.join(' port ') ?? 'no row for it'}.`;
+        else if (inDoubt.length > 0) obstacle = `The transaction ${inDoubt[0]} is in doubt there.`;
+        else return void this.#checked.set(node, [datanode, gtm]);
       } catch (error) {
         if (!isConnectionLost(error) && !(error instanceof ClientError)) throw error;
         inDoubt = null;
       }
-      if (this.#isClosed || performance.now() > end) throw unavailable(node);
+      if (!this.#isClosed && performance.now() <= end) continue;
+      if (obstacle === null) throw unavailable(node);
+      throw new ClientError('57P03', `Citus cannot use datanode "${node}"`, {
+        detail: obstacle,
+        hint: `The agent of the gtm's primary sees to that. See "pgorbit events", and that agent's log.`,
+      });
     }
   }
 
