@@ -7,7 +7,7 @@ import { describeEngines } from '../src/sharding/testing/engines.ts';
 import { agentDir } from '../src/system/home.ts';
 import { TestCluster } from './support/cluster.ts';
 import { describeLeftovers } from './support/leftovers.ts';
-import { quorumManifest } from './support/manifest.ts';
+import { quorumManifest, shardedManifest } from './support/manifest.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
 import { audit, BANK, connect, runAt, Transfers } from './support/transfers.ts';
 
@@ -172,4 +172,24 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await cluster.must('destroy', '--yes');
     expect(describeLeftovers(await cluster.leftovers())).toBe('');
   });
+
+  test.runIf(engine === 'citus')(
+    'DDL works on hosts with names, and so do `sql` and `psql` on a member (only with Citus)',
+    async () => {
+      const named = await TestCluster.open();
+      onTestFinished(() => named.destroy());
+      await named.up(
+        shardedManifest({ version, firstPort: named.firstPort })
+          .replace('sharding: {', 'sharding: { engine: citus,')
+          // With a capital, it is treated as any other name: it is looked up, and reached by TLS.
+          .replaceAll('127.0.0.1', 'Localhost'),
+      );
+      await named.must('sql', '-c', 'create table t (id int) distribute by hash (id)');
+      const query = 'show cluster_name';
+      expect(await named.must('sql', '-m', 'd1', '-c', query)).toMatchObject({
+        results: [{ rows: [['d1']] }],
+      });
+      expect((await named.cli('psql', '-m', 'd1', '--', '-Atc', query)).stdout).toBe('d1\n');
+    },
+  );
 });

@@ -1,11 +1,18 @@
 /** Provides logins and URIs for the output of commands. */
 import { behindEndpoint } from '../contract/proxies.ts';
-import { authoritiesFile, fetchLogins, libpqTls, type Login } from '../common/client/access.ts';
+import {
+  authoritiesFile,
+  bySocket,
+  fetchLogins,
+  libpqTls,
+  type Login,
+} from '../common/client/access.ts';
 import { withNamedCluster, type Cluster } from '../common/client/cluster.ts';
 import { endpointUri, withoutPassword, type UriOptions } from '../control/observe/uri.ts';
-import type { GroupStatus, StatusDocument } from '../model/api.ts';
+import type { GroupStatus, MemberStatus, StatusDocument } from '../model/api.ts';
 import type { Context } from './context.ts';
 import { PgorbitError } from '../system/errors.ts';
+import { isLocal } from '../wire/remote-tls.ts';
 
 /**
  * Warns if the superuser's password was changed in PostgreSQL without `pgorbit password`. A client
@@ -45,6 +52,21 @@ export async function loginOf(
   const login = await fetchRoleLogin(context, cluster, group, user, database);
   if (login.warning !== null) context.progress.warn(login.warning);
   return { ...login, ...tls };
+}
+
+/**
+ * Replaces the address of a node of Citus on this machine by its Unix socket. By TLS, it would demand
+ * the nodes' certificate, with which it asks for no password.
+ */
+export async function citusBySocket(
+  context: Context,
+  cluster: Cluster,
+  group: string,
+  member: MemberStatus,
+): Promise<MemberStatus> {
+  if (isLocal(member.address)) return member;
+  const { spec } = await cluster.document();
+  return bySocket(context, cluster.name, group, member, spec.groups[group]?.usesCitus);
 }
 
 /**

@@ -77,7 +77,9 @@ export async function openSql(options: SqlOptions): Promise<SqlSession> {
         hint:
           isServerError(cause) && cause.code === WRONG_PASSWORD
             ? `somebody may have changed the password of ${account.user} in PostgreSQL: \`pgorbit password\` sets one that pgorbit knows, too`
-            : 'see `pgorbit status` and `pgorbit logs ' + member.name + '`',
+            : isServerError(cause) && cause.message.includes('valid client certificate')
+              ? `a node of Citus demands one from the cluster's hosts: run the command on the host of ${member.name}, or use a coordinator`
+              : 'see `pgorbit status` and `pgorbit logs ' + member.name + '`',
         cause,
       },
     );

@@ -6,7 +6,7 @@ import { behindEndpoint, NAMED_ENDPOINTS } from '../../contract/proxies.ts';
 import { branchLogin } from '../../control/branch/branches.ts';
 import { bySocket } from '../../common/client/access.ts';
 import type { Define } from '../command.ts';
-import { loginOf, refuseBoth, warnOfPassword } from '../connect.ts';
+import { citusBySocket, loginOf, refuseBoth, warnOfPassword } from '../connect.ts';
 import { withCluster } from '../../common/client/cluster.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import { hasRequireAuth } from '../../engine/server-tls.ts';
@@ -116,7 +116,11 @@ export const define: Define = (command) => {
         if ('sslmode' in tls) await awaitRouterTls(coordinator, context.signal);
         return { ...libpqEnvironment([coordinator], account, context.env), ...variablesFor(tls) };
       }
-      const members = chosen === null ? group.members : [answering(chosen.member)];
+      const members = await Promise.all(
+        (chosen === null ? group.members : [answering(chosen.member)]).map((one) =>
+          citusBySocket(context, cluster, group.name, one),
+        ),
+      );
       const places = insistsOnScram
         ? members
         : await Promise.all(members.map((one) => bySocket(context, cluster.name, group.name, one)));

@@ -12,7 +12,7 @@ import { renderServerError } from '../print/sql-error.ts';
 import { isServerError, openSql, type SqlSession } from '../sql.ts';
 import type { GroupStatus } from '../../model/api.ts';
 import { readSql } from '../sql-input.ts';
-import { refuseBoth } from '../connect.ts';
+import { citusBySocket, refuseBoth } from '../connect.ts';
 
 interface Options {
   member?: string;
@@ -49,15 +49,16 @@ export const define: Define = (command) => {
     const texts = await statementsOf(context, sources);
     await withCluster(context, async (cluster) => {
       const { groups, site } = await cluster.status();
+      const chosen = options.member === undefined ? null : chooseMember(groups, options.member);
+      const group = chosen?.group ?? chooseClientGroup(groups, options.group);
+      const place =
+        chosen === null
+          ? writerOf(group, options.endpoint, site?.role === 'standby' ? site.peer.cluster : null)
+          : answering(chosen.member);
+      const member = group.members.find((one) => one === place);
       const session = await openSql({
         member:
-          options.member === undefined
-            ? writerOf(
-                chooseClientGroup(groups, options.group),
-                options.endpoint,
-                site?.role === 'standby' ? site.peer.cluster : null,
-              )
-            : answering(chooseMember(groups, options.member).member),
+          member === undefined ? place : await citusBySocket(context, cluster, group.name, member),
         account: (await fetchLogins(context, cluster)).superuser,
         database: options.db ?? 'postgres',
         timeoutMs: context.timeoutMs,

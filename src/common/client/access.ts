@@ -94,14 +94,16 @@ export async function authoritiesFile(
 /**
  * Replaces the member's loopback address by the folder of its Unix socket, if the member's agent
  * uses this PGORBIT_HOME. The socket is safer: any local user could listen on the member's port.
+ * @param always whether to replace an address that is not loopback, too
  */
 export async function bySocket(
   { home }: Control,
   cluster: string,
   group: string,
   member: MemberStatus,
+  always = false,
 ): Promise<MemberStatus> {
   const dir = memberDir(home, cluster, member.host, group, member.name);
-  if (!isLocal(member.address) || !(await isFolder(dir))) return member;
+  if (!(always || isLocal(member.address)) || !(await isFolder(dir))) return member;
   return { ...member, address: socketFolder(join(dir, 'socket')) };
 }
