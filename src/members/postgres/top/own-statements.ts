@@ -13,6 +13,7 @@ export const OWN_STATEMENTS: readonly string[] = [
   'reset application_name',
   'select distinct on (probin) pg_catalog.format(%',
   'select pg_catalog.pg_advisory_unlock_all()%',
+  'select pg_catalog.setseed(pg_catalog.float8div(%',
   'set transaction isolation level read committed',
   'discard %',
   'reset all',
@@ -23,6 +24,12 @@ export const OWN_STATEMENTS: readonly string[] = [
   // Finding out what a statement's code does.
   'select distinct number, on_write, kind, encode(%',
   'select\n  not exists (select from pg_catalog.pg_proc p%',
+  // Finding out whether that code has changed.
+  'select pg_catalog.pg_current_snapshot()',
+  'prepare pgorbit\\_%(text) as%',
+  'execute pgorbit\\_%',
+  'select $1, sum(hashtext(xmin::text))%',
+  ...['enable_seqscan', 'plan_cache_mode'].map((name) => `set local ${name} = %`),
   ...['search_path', 'lock_timeout', 'jit', 'statement_timeout', 'pgorbit.%'].map(
     (name) => `set local ${name} = %`,
   ),
@@ -34,6 +41,8 @@ export const OWN_STATEMENTS: readonly string[] = [
   'select pg_catalog.pgxc_commit(%',
   'select * from pg_catalog.pgxc_commit_all(%',
   'select pg_catalog.pgxc_settle(%',
+  'select pg_catalog.pgxc_note_definitions(%',
+  'select pg_catalog.to_regclass($1)',
   'lock pg_catalog.pgxc_commit_gate %',
   'select gid from pg_catalog.pg_prepared_xact()',
   'select from pg_catalog.pg_lock_status() where locktype operator(%',
