@@ -584,11 +584,13 @@ export class Servers {
   /**
    * The session is outside a transaction: others may take its connection.
    * @param hasRun false if only the router's own queries have run since the last call
+   * @param isKept whether the session keeps the connection until it calls this again
    */
-  rests(backend: Backend, hasRun = true): void {
+  rests(backend: Backend, hasRun = true, isKept = false): void {
     const server = this.#serverOf.get(backend);
     if (server === undefined) return;
     if (hasRun) server.transactions += 1;
+    if (isKept) return;
     if (!server.reserve.has(backend) && !server.forAdmins.has(backend)) server.pool.rests(backend);
     else void backend.user?.yieldBackend();
   }

@@ -15,6 +15,7 @@ import type { Route } from './route.ts';
 import { restoreState } from './session-state.ts';
 import { RETRY_LOCKED_MS } from './stamps.ts';
 import { StateTracker } from './state-tracker.ts';
+import { Turn } from './turn.ts';
 
 export interface LeaseHolder extends BackendUser {
   readonly conversation: Conversation;
@@ -60,6 +61,7 @@ export class BackendLease {
   #seenAt = 0;
   /** Likewise at the last call of Backends.rests(). */
   #restedAt = -1;
+  readonly #turn = new Turn(() => this.rests && this.#holder.answered());
   /** Ends when the session offers its connection again, which it has kept because of a lock. */
   #postponed: Promise<void> | null = null;
 
@@ -115,7 +117,9 @@ export class BackendLease {
     if (work !== null) return void work.then(() => this.#holder.answered());
     const before = this.#restedAt;
     this.#restedAt = this.#holder.conversation.request;
-    this.#backends.rests(backend, this.#restedAt !== before);
+    const hasRun = this.#restedAt !== before;
+    if (hasRun) this.#turn.answered();
+    this.#backends.rests(backend, hasRun, !backend.retired && this.#turn.goesOn());
   }
 
   /** Uses a pause of the client to read what a crash would lose. */
@@ -216,6 +220,7 @@ export class BackendLease {
    */
   async move(route: Route): Promise<void> {
     const { conversation } = this.#holder;
+    if (this.backend === null || this.yielding !== null) this.#turn.awaits();
     while (this.yielding !== null) await this.#outwait(() => this.yielding!);
     const held = this.backend;
     if (held?.status === 'I' && conversation.status === 'I' && route.mayStay(held)) {
@@ -312,6 +317,7 @@ export class BackendLease {
     this.hasNonstandardBackslash = backend.hasNonstandardBackslash;
     this.backend = backend;
     backend.user = this.#holder;
+    this.#turn.begin();
     this.#holder.moved();
   }
 

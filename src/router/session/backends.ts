@@ -28,7 +28,7 @@ export interface Backends {
   /** Whether acquire() would choose the replica of this connection. */
   suits(backend: Backend, options: AcquireOptions): Promise<boolean>;
   /** As in Servers. */
-  rests(backend: Backend, hasRun: boolean): void;
+  rests(backend: Backend, hasRun: boolean, isKept: boolean): void;
   /** The session has ended, or has moved to another connection. */
   release(backend: Backend, usable: boolean): void;
   /** Whether the server of a lost connection goes on running. */

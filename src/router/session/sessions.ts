@@ -90,7 +90,7 @@ export class RouterSessions implements Sessions {
       readOnly,
       acquire: (options) => servers.acquire(login, options),
       suits: (backend, options) => servers.suits(backend, login, options),
-      rests: (backend, hasRun) => servers.rests(backend, hasRun),
+      rests: (...args) => servers.rests(...args),
       release: (backend, usable) => servers.release(backend, usable),
       isRunning: (backend) => servers.acceptsLogins(backend),
       confirm: (backend) => servers.confirm(backend),
