@@ -32,7 +32,7 @@ import {
 } from './bites.ts';
 import { runSeed, type RunOptions } from './run.ts';
 
-const SEEDS = Array.from({ length: 400 }, (_, i) => i + 1);
+const SEEDS = Array.from({ length: 2500 }, (_, i) => i + 1);
 
 /**
  * The seed with which each test found its violation last time. It is tried first, which only saves
