@@ -1,12 +1,13 @@
 /** `status`, `backup ls` and the console give a sharded cluster the same range, in Chromium. */
-import { mkdir, readdir, rename, writeFile } from 'node:fs/promises';
+import { readdir, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Page } from 'playwright-core';
-import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { writeMoment } from '../src/console/api/storage.ts';
 import { accessibilityFaults, openView, TestBrowser } from './support/browser.ts';
 import { TestCluster } from './support/cluster.ts';
 import { shardedManifest } from './support/manifest.ts';
+import { mustRun } from './support/program.ts';
 import { EMBEDDED_18 } from './support/scenes.ts';
 import { restoredBy } from './support/shown-restore.ts';
 import { runAt } from './support/transfers.ts';
@@ -79,17 +80,14 @@ test('the address of the coordinator is shown, although the manifest has no role
 });
 
 test('all give the same end when no further mark can be stored', async () => {
-  // Rights would not stop root, but no file can replace a folder.
   const folder = join(await folderOf('gtm'), 'marks');
-  const file = join(
-    folder,
-    (await readdir(folder))
-      .filter((one) => /^\d+\.json$/.test(one))
-      .sort()
-      .at(-1)!,
-  );
-  await rename(file, join(cluster.folder, 'marks.json'));
-  await mkdir(file);
+  // Rights would not stop root.
+  const [program, lock, unlock] =
+    process.getuid!() === 0
+      ? (['chattr', '+i', '-i'] as const)
+      : (['chmod', 'a-w', 'u+w'] as const);
+  await mustRun(program, [lock, folder]);
+  onTestFinished(async () => void (await mustRun(program, [unlock, folder])));
   const problem = async (): Promise<unknown> => {
     await runAt(uri, 'insert into notes values (4)');
     return (await marks())?.problem;
