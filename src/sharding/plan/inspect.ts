@@ -8,6 +8,7 @@ import { withoutComments } from '../../wire/sql-scanner.ts';
 import { notSupported } from '../nodes.ts';
 import { callsIn, TEMPORARY } from '../catalog/routines.ts';
 import { Unread } from '../catalog/unread.ts';
+import { GATE } from '../commit/gate.ts';
 import { isTimeFunction } from './time.ts';
 import { hiddenCallsIn, namesBehind } from './hidden-calls.ts';
 import { keepsValue, KeyUpdate } from './key-update.ts';
@@ -238,7 +239,7 @@ export function checkDefinition(statement: Node, { tables, path }: Scope): void 
     for (const one of statement.LockStmt.relations!) {
       const { schemaname = 'pg_catalog', relname } = 'RangeVar' in one ? one.RangeVar : {};
       // The privilege that lets every role pass the gate would let it stop all marks, too.
-      if (schemaname === 'pg_catalog' && relname === 'pgxc_commit_gate')
+      if (schemaname === 'pg_catalog' && relname === GATE)
         throw notSupported(`cannot lock "${relname}", because commits and backups wait for it`);
     }
   if ('CreateEventTrigStmt' in statement) {
