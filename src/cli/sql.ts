@@ -78,7 +78,7 @@ export async function openSql(options: SqlOptions): Promise<SqlSession> {
           isServerError(cause) && cause.code === WRONG_PASSWORD
             ? `somebody may have changed the password of ${account.user} in PostgreSQL: \`pgorbit password\` sets one that pgorbit knows, too`
             : isServerError(cause) && cause.message.includes('valid client certificate')
-              ? `a node of Citus demands one from the cluster's hosts: run the command on the host of ${member.name}, or use a coordinator`
+              ? `see the group's \`pg_hba\`; with Citus, run the command on the host of ${member.name}, or use a coordinator`
               : 'see `pgorbit status` and `pgorbit logs ' + member.name + '`',
         cause,
       },
