@@ -85,6 +85,7 @@ groups:
     'degraded',
   ]);
   await cluster.must('set', 'gtm', 'work_mem=5MB');
+  expect((await cluster.cli('reload', 'g1')).stderr).toContain('its root certificate');
   expect(await canLogIn(connectTo(to.datanode))).toBe(true);
   expect(await canLogIn(withoutTls(superuser))).toBe(true);
   expect(await cluster.uri('--member', 'd1')).toContain('sslmode=require');
