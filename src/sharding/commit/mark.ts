@@ -28,7 +28,10 @@ export interface Moment {
 }
 
 const IDLE_MS = 55;
-/** The servers themselves end the wait of commits within 40 ms for each lock and IDLE_MS, also if this process stalls. */
+/**
+ * Commits wait while this process asks for its locks and while it holds them. The servers limit both
+ * times, so a process that stalls can't hold commits back.
+ */
 const BEGIN = `begin; set local lock_timeout = '40ms'; set local idle_in_transaction_session_timeout = '${IDLE_MS}ms'`;
 /** A commit may wait for voters. A second one beside it would only take another connection. */
 const COMMIT = { timeoutMs: 3_600_000 };
