@@ -65,8 +65,12 @@ describe.skipIf(!hasPglogical)(
       expect(await settle()).toEqual({ subscriptions: ['postgres.feed (pglogical)'] });
       expect(await server.value('select sub_enabled from pglogical.subscription')).toBe('false');
       await server.value("select pg_replication_origin_create('pgl_closed_own_feed')");
-      await server.value("update pg_database set datcollate = 'absent' where datname = 'closed'");
+      const closed = "where datname = 'closed'";
+      await server.value(
+        `update pg_database set datcollate = 'absent', datallowconn = true ${closed}`,
+      );
       expect(await settle()).toEqual({ subscriptions: [], unopened: ['closed'] });
+      expect(await server.value(`select datallowconn from pg_database ${closed}`)).toBe('false');
     });
   },
 );

@@ -55,11 +55,16 @@ async function disablePglogical(sql: Sql, connect: (database: string) => Sql): P
   });
   // A subscription that has received anything has a replication origin.
   const origins = await sql.query("select from pg_replication_origin where roname ^@ 'pgl_'");
-  return { subscriptions, ...(origins.length > 0 && unopened.length > 0 && { unopened }) };
+  if (origins.length === 0 || unopened.length === 0) return { subscriptions };
+  // pglogical starts no worker in a database that allows no connections.
+  await sql.query('update pg_database set datallowconn = false where datname = any($1)', [
+    unopened,
+  ]);
+  return { subscriptions, unopened };
 }
 
 export const describeUnopened = (unopened: readonly string[]): string =>
-  `these databases can't be opened, so their subscriptions of pglogical stay enabled, and would skip changes: ${unopened.join(', ')}; run \`pgorbit set workers=held\` before you mend them`;
+  `these databases can't be opened, and now allow no connections, because their subscriptions of pglogical would skip changes: ${unopened.join(', ')}; after their repair, run \`pgorbit set workers=held\` and ALTER DATABASE … ALLOW_CONNECTIONS true, and disable the subscriptions`;
 
 /**
  * An address of the source may now be that of another node, on which Citus would drop a shard or roll
