@@ -187,20 +187,20 @@ test('quotes the commands, and names the backup where a restore would not find i
 
 test('a sharded cluster can be restored within the range of its marks, and to its backups', () => {
   const backups = [backup('a', 1000), backup('b', 5000)];
-  const marked = markedSpans({ ...window, backups }, { from: 2000, until: 8000 }, 9000);
+  const marked = markedSpans({ ...window, backups }, { from: 2000, until: 8250 }, 9000);
   expect(rangesOf(marked)).toEqual([
-    { from: 2000, to: 8000, obstacle: null },
-    { from: 8001, to: 9000, obstacle: 'pending' },
+    { from: 2000, to: 8250, obstacle: null },
+    { from: 8251, to: 9000, obstacle: 'pending' },
   ]);
   expect(
-    [1000, 1500, 2000, 5000, 8000, 8500].map((at) => planAt(backups, marked, at)),
+    [1000, 1500, 2000, 5000, 8250, 8500].map((at) => planAt(backups, marked, at)),
   ).toMatchObject([
     { to: 'backup', backup: { label: 'a' } },
     { to: 'nothing', before: 1000, after: 2000 },
     { to: 'moment', backup: { label: 'a' } },
     { to: 'backup', backup: { label: 'b' } },
     { to: 'moment', backup: { label: 'b' } },
-    { to: 'nothing', before: 8000 },
+    { to: 'nothing', before: 8250 },
   ]);
   expect(markedSpans({ ...window, backups }, null, 9000)).toEqual([]);
 });

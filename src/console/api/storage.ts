@@ -121,9 +121,10 @@ export function planAt(
     return { to: 'backup', at, backup, abandoned: backup.abandoned, walBytes: 0 };
   const moments = [
     ...sound.map(({ stoppedAt }) => stoppedAt),
-    ...spans.flatMap(({ from, to, obstacle }) => {
+    ...spans.flatMap(({ from, to, obstacle, wal }) => {
       const second = Math.floor(to / 1000) * 1000;
-      return obstacle === null ? [from, second >= from ? second : to] : [];
+      // A span without WAL ends with a mark, and an earlier time would mean the mark before it.
+      return obstacle === null ? [from, second >= from && wal.length > 0 ? second : to] : [];
     }),
   ].sort((a, b) => a - b);
   return {
