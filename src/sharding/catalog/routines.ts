@@ -280,6 +280,10 @@ export class Routines {
     );
   }
 
+  areOpaque(names: readonly string[]): boolean {
+    return names.some((name) => this.named(name).some(({ isOpaque }) => isOpaque));
+  }
+
   /** Whether one of the functions may return or store the value of a sequence. */
   useSequences(names: Iterable<string>): boolean {
     return this.reachedFrom(names).some(

@@ -14,11 +14,12 @@ import { query } from '../../wire/frontend.ts';
 import { ClientError } from '../../wire/server.ts';
 import { GTM, isConnectionLost, rolledBack, unknownIfLost } from '../nodes.ts';
 import type { Barrier } from './barrier.ts';
-import type { Commits, Progress, Reader } from './commits.ts';
+import type { Commits, Reader } from './commits.ts';
 import { commitDecision, gidOf, type Decisions } from './decisions.ts';
 import { Draws } from './draws.ts';
 import { passingGate } from './gate.ts';
 import { publishMoves, type Move } from './moves.ts';
+import { commitPrepared, isDecided, prepareOn } from './prepared.ts';
 import { refuseTablesOnGtm, secondNode } from './serializable.ts';
 import { quoteIdent } from '../../engine/quote.ts';
 import type { OutputStyle } from '../execute/exact-text.ts';
@@ -46,13 +47,7 @@ const READ_ONLY = /read only(?!.*read write)/;
 const ADVISORY_LOCK = `
 select from pg_catalog.pg_lock_status() where locktype operator(pg_catalog.=) 'advisory'
   and pid operator(pg_catalog.=) pg_catalog.pg_backend_pid() limit 1`;
-/** The connections with which a commit is finished must not wait for those of other sessions. */
-const URGENT = { state: NO_STATE, isUrgent: true };
-const RETRY_MS = 50;
-/** A failover must not lose a prepared transaction, whatever the session has set. */
-const DURABLY = 'set local synchronous_commit = on';
-/** SQLSTATE undefined_object: recovery.ts has already finished the prepared transaction. */
-const UNDEFINED_OBJECT = '42704';
+const HAS_WRITTEN = 'select where pg_catalog.pg_current_xact_id_if_assigned() is not null';
 /** SQLSTATEs unique_violation and query_canceled. A cancel can fail a query after its commit. */
 const MAY_BE_DECIDED = /^(?:23505|57014)$/;
 
@@ -76,8 +71,6 @@ export class Transaction {
   snapshotMap: number | null = null;
   /** Whether the session has taken advisory locks since it was last found to hold none. */
   mayHoldAdvisoryLocks = false;
-  /** Whether it has run stored code, which may have written on the gtm unnoticed. */
-  hasRunCode = false;
   /** performance.now() at its beginning, from which now() is derived. */
   began = 0;
   /** Is called whenever a statement is about to use a node within the transaction. */
@@ -124,6 +117,7 @@ export class Transaction {
   /** Whether settings have been applied within the transaction, so that a rollback undoes them. */
   #hasApplied = false;
   #isCommitting = false;
+  #hasRunCode = false;
 
   constructor({ connections, barrier, commits, decisions, hasCommitted, hasMarks }: Surroundings) {
     this.#hasMarks = hasMarks;
@@ -242,6 +236,11 @@ export class Transaction {
   /** Declares that the statement locks rows or tables on the nodes that it uses. */
   noteLocking(): void {
     this.#isLocking = true;
+  }
+
+  /** Declares that the statement runs code, of which only the gtm can tell whether it writes there. */
+  noteCode(): void {
+    this.#hasRunCode ||= !this.isReadOnly;
   }
 
   /** The next steps of the statement will also see the commits that have been shown since it began. */
@@ -572,8 +571,6 @@ export class Transaction {
    * @throws ClientError 08007 if the outcome is not known
    */
   async commit(): Promise<void> {
-    const writers = [...this.#writers];
-    const [only] = writers;
     try {
       if (this.beforeTriggers !== null) await this.beforeTriggers();
       const comparing = this.connections.datanodeSettings.beforeCommit();
@@ -581,6 +578,9 @@ export class Transaction {
       if (this.finish !== null) await this.finish();
       if (this.#home !== null && this.has(GTM))
         await refuseTablesOnGtm((await this.reach(GTM)).backend, this.#home);
+      if (this.#hasRunCode) await this.#noteWritesOfCode();
+      const writers = [...this.#writers];
+      const [only] = writers;
       if (this.beforeMoves !== null) await this.uncounted(this.beforeMoves);
       if (this.moves.length > 0) await this.uncounted(() => publishMoves(this));
       // Otherwise the gtm commits a decision before any datanode commits, which covers its sequences.
@@ -611,13 +611,10 @@ export class Transaction {
       }
       // The nodes that have only been read keep their locks until the changes are visible.
       const readers = [...this.#joined].filter(({ backend }) => backend.status !== 'I');
-      const isGtmGated = only === undefined && this.hasRunCode && this.isGated;
-      const end = async ({ node, backend }: Line): Promise<unknown> =>
-        backend.run(`${isGtmGated && node === GTM ? await passingGate(backend) : ''}commit`);
       if (readers.length > 0)
         await Promise.all(
-          readers.map((line) =>
-            end(line).catch((error: unknown) => {
+          readers.map(({ backend }) =>
+            backend.run('commit').catch((error: unknown) => {
               if (only === undefined && !isConnectionLost(error)) throw error;
             }),
           ),
@@ -629,6 +626,16 @@ export class Transaction {
     }
     this.draws.committed();
     this.#end();
+  }
+
+  /** A function can write the tables whose rows are on the gtm, such as those of extensions. */
+  async #noteWritesOfCode(): Promise<void> {
+    const gtm = this.connections.lineTo(GTM);
+    if (gtm === undefined || !this.#joined.has(gtm) || this.#writers.has(gtm)) return;
+    const written = await gtm.backend.run(HAS_WRITTEN).catch((error: unknown) => {
+      throw isConnectionLost(error) || gtm.backend.status === 'E' ? rolledBack() : error;
+    });
+    if (written.length > 0) this.#writers.add(gtm);
   }
 
   /** Returns the connection to the gtm if it holds advisory locks. */
@@ -655,7 +662,7 @@ export class Transaction {
   #end(): void {
     this.status = 'I';
     this.modes = this.beforeCommit = '';
-    this.isExplicit = this.#isCommitting = this.#hasApplied = this.hasRunCode = false;
+    this.isExplicit = this.#isCommitting = this.#hasApplied = this.#hasRunCode = false;
     // Revert to the earlier settings. The session rereads any committed changes from the gtm.
     this.connections.state = this.#stateBefore ?? this.state;
     this.#stateBefore = null;
@@ -679,31 +686,17 @@ export class Transaction {
     const nodes = datanodes.map(({ node }) => node);
     const progress = this.#commits!.begin(gid, nodes, this.#writtenKeys);
     try {
-      const preparing = this.#prepare(datanodes, gid);
+      const preparing = prepareOn(datanodes, gid);
       await (this.has(GTM) ? preparing : this.#decisions.gather(preparing));
       await this.#barrier.runDistributed(async () => {
         progress.deciding();
         await this.#decide(secret, gtm, datanodes);
-        await Promise.all(datanodes.map((line) => this.#commitPrepared(line, gid, progress)));
+        await Promise.all(
+          datanodes.map((line) => commitPrepared(this.#nodes, line, gid, progress)),
+        );
       });
     } finally {
       progress.end();
-    }
-  }
-
-  async #prepare(datanodes: readonly Line[], gid: string): Promise<void> {
-    const prepared = await Promise.allSettled(
-      datanodes.map(({ backend }) => backend.run(`${DURABLY}; prepare transaction '${gid}'`)),
-    );
-    const failed = prepared.find((one) => one.status === 'rejected');
-    if (failed !== undefined) {
-      // On a server that has stopped, recovery.ts rolls the transaction back later.
-      await Promise.all(
-        datanodes
-          .filter((_, i) => prepared[i]!.status === 'fulfilled')
-          .map(({ backend }) => backend.run(`rollback prepared '${gid}'`).catch(() => undefined)),
-      );
-      throw isConnectionLost(failed.reason) ? rolledBack() : failed.reason;
     }
   }
 
@@ -722,7 +715,7 @@ export class Transaction {
         decision = refusal === null ? 'unknown' : 'rollback';
       }
     // The gtm may have recorded the decision before it stopped. Its new primary then has the record.
-    if (decision === 'commit' || (decision === 'unknown' && (await this.#isDecided(secret))))
+    if (decision === 'commit' || (decision === 'unknown' && (await isDecided(this.#nodes, secret))))
       return;
     await Promise.all(
       datanodes.map((line) =>
@@ -730,56 +723,5 @@ export class Transaction {
       ),
     );
     throw refusal ?? rolledBack();
-  }
-
-  /**
-   * Returns whether the gtm has recorded the commit of a transaction. If it has not, it records a
-   * rollback, so that the transaction can never be committed.
-   * @throws ClientError 08007 if the gtm cannot be reached
-   */
-  async #isDecided(secret: string): Promise<boolean> {
-    try {
-      const gtm = await this.#nodes.acquire(GTM, URGENT);
-      try {
-        const [[commits] = []] = await gtm.run(`select pg_catalog.pgxc_settle('${secret}')`);
-        return commits === 't';
-      } finally {
-        this.#nodes.release(GTM, gtm, false);
-      }
-    } catch (error) {
-      throw new ClientError(
-        '08007',
-        'the outcome of the transaction is unknown because the gtm cannot be reached',
-        { detail: String(error) },
-      );
-    }
-  }
-
-  /**
-   * Commits a prepared transaction on a datanode, and waits for the datanode if it is down.
-   * Meanwhile, commits.ts and snapshot.ts keep statements from seeing only a part of the transaction.
-   */
-  async #commitPrepared(
-    { node, backend: first }: Line,
-    gid: string,
-    progress: Progress,
-  ): Promise<void> {
-    let backend = first;
-    for (;;) {
-      try {
-        await backend.run(`commit prepared '${gid}'`);
-        break;
-      } catch (error) {
-        if (error instanceof UpstreamError && error.state === UNDEFINED_OBJECT) break;
-        await sleep(RETRY_MS);
-        if (!backend.closed) continue;
-        const next = await this.#nodes.acquire(node, URGENT).catch(() => null);
-        // The transaction is committed. When the datanode is back, recovery.ts commits it there.
-        if (next === null) return;
-        backend = next;
-      }
-    }
-    progress.committedOn(node);
-    if (backend !== first) this.#nodes.release(node, backend, true);
   }
 }

@@ -145,6 +145,23 @@ describe.each(suiteVersions(18))('PostgreSQL %i', (version) => {
     expect(Number(await decisions())).toBe(before + 1);
   });
 
+  it.each([
+    ['note()', "language plpgsql as 'begin insert into spatial values (1); return 0; end'", 1],
+    ['new_object(oid default 0)', "language internal as 'be_lo_create'", 1],
+    ['nothing()', "language plpgsql as 'begin return 0; end'", 0],
+  ])('commits in two phases if %s has written on the gtm', async (signature, body, decisions) => {
+    // Like a table of an extension, it is unknown to the map.
+    await on(GTM, 'create table if not exists spatial (n int)');
+    await admin.query(`create function ${signature} returns oid ${body}`);
+    const writer = await session();
+    const count = async () => Number(await on(GTM, 'select count(*) from pgxc_transaction'));
+    const before = await count();
+    await writer.query(
+      `begin; select ${signature.replace(/\(.*/, '()')}; update t set n = 1 where id = 1; commit`,
+    );
+    expect((await count()) - before).toBe(decisions);
+  });
+
   it('shows a commit to a session that has received its notification', async () => {
     const [writer, listener] = [await session(), await session('other')];
     await listener.query('listen news');

@@ -29,7 +29,7 @@ export async function guarded<T>(
   isAlone = false,
 ): Promise<T> {
   const { transaction } = context;
-  transaction.hasRunCode = true;
+  transaction.noteCode();
   if (transaction.onUse !== null || !context.analyst().tables.isCurrent) return work();
   const { tables, readableCopies } = context.database;
   if (context.analyst().tables.routines.hasMarked)

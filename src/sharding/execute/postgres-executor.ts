@@ -149,6 +149,7 @@ class PostgresExecutor extends Executor {
 
   #byKind(request: Request, analysis: Exclude<Statement, { kind: 'refused' }>): Promise<Buffer> {
     const { context } = this;
+    if ('callsOpaque' in analysis && analysis.callsOpaque) context.transaction.noteCode();
     if (analysis.kind === 'gtm') return this.#local(request, analysis);
     if (analysis.kind === 'routed' || analysis.kind === 'planned') this.view.checkSettings(request);
     if (analysis.kind === 'execute') return this.#executePrepared(request, analysis.statement);
@@ -265,6 +266,12 @@ class PostgresExecutor extends Executor {
     // The values are safe when the statement ends (draws.ts), so they need no commit in two phases.
     const isReader = analysis.writes && analysis.onlyDraws && transaction.status !== 'I';
     if (!analysis.runsCode) {
+      if (
+        analysis.callsOpaque &&
+        transaction.status === 'I' &&
+        (!analysis.writes || analysis.onlyDraws)
+      )
+        return this.#local(request, { ...analysis, writes: true, onlyDraws: false });
       const run = (): Promise<Buffer> =>
         this.onGtm(timed, isReader ? { ...analysis, writes: false } : analysis);
       if (!analysis.writes) return run();

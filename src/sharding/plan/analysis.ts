@@ -50,6 +50,8 @@ import { usesRowVersions } from './varying.ts';
 export interface Effects {
   /** Whether it may call stored code, so that it needs the guards (execute/guards.ts). */
   runsCode: boolean;
+  /** Whether it calls a volatile function that can't be read, such as one in C, which may write. */
+  callsOpaque?: boolean;
   /** Whether its text calls now() or a relative, or else a default does. */
   time: 'text' | 'default' | null;
   /**
@@ -482,6 +484,7 @@ function effectsOf(statement: Node, found: Inspection, tables: Tables): Effects 
   const hasDefault = targets.some((one) => defaultsOf(statement, one).some(mentionsTime));
   return {
     runsCode,
+    callsOpaque: tables.routines.areOpaque(functions),
     draws: drawsOf(statement, found, tables),
     time: hasDefault ? 'default' : functions.some(isTimeFunction) ? 'text' : null,
   };
