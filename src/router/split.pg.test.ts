@@ -269,18 +269,73 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
 
     it('moves a transaction that begins with the view, and refuses it in another', async () => {
       const [begun, fresh] = [await reader(), await routers[0]!.connect()];
-      await expect
-        .poll(async () => {
-          await begun.query('rollback');
-          await begun.query(BEGIN_READING);
-          return value(begun, `select ${where}`);
-        })
-        .toBe(onReplica());
+      await pinned(begun);
       await directly(LOCKING);
       expect(await failure(begun.query(read))).toBe('25006');
       await fresh.query(BEGIN_READING);
       expect(await value(fresh, read)).toBe(onPrimary());
       expect(await value(fresh, 'show transaction_isolation')).toBe('repeatable read');
+      expect(await replica.value(locks)).toBe('0');
+    });
+
+    const pinned = async (client: Client): Promise<void> => {
+      await expect
+        .poll(async () => {
+          await client.query('rollback');
+          await client.query(BEGIN_READING);
+          return value(client, `select ${where}`);
+        })
+        .toBe(onReplica());
+    };
+
+    it.each([LOCK, 'last_value > 0 from numbers'])(
+      'fails a later statement that has waited for a view with %s',
+      async (body) => {
+        const client = await reader();
+        await pinned(client);
+        const direct = await primary.connect();
+        await direct.query(
+          `set role ann; begin; create or replace view redone (a) as select ${body}`,
+        );
+        await replayed();
+        const waiting = failure(client.query(read));
+        await replica.until('select count(*) from pg_locks where not granted', '1');
+        await direct.query('commit').finally(() => direct.end());
+        expect(await waiting).toBe('40001');
+        await replica.until(locks, '0');
+      },
+    );
+
+    it('fails a cursor whose function is replaced', async () => {
+      const returning = (result: string): string =>
+        `create or replace function f() returns bool language plpgsql as 'begin return ${result}; end'`;
+      const client = await reader();
+      await directly(returning('false'));
+      await pinned(client);
+      await client.query('declare c cursor for select f() from generate_series(1, 9)');
+      expect(await value(client, 'fetch c')).toBe(false);
+      await directly(returning(LOCK));
+      expect(await failure(client.query('fetch c'))).toBe('40001');
+      await replica.until(locks, '0');
+    });
+
+    it('repeats a read whose view was replaced and changed back', async () => {
+      const client = await reader(read, 'view', { consistency: 'eventual' });
+      const direct = await primary.connect();
+      await direct.query(`set role ann; begin; ${LOCKING}`);
+      await replayed();
+      const waiting = value(client, read);
+      await replica.until('select count(*) from pg_locks where not granted', '1');
+      // The router hears of the read's end only after the second change.
+      const backend = routers[0]!.servers.backends.find(
+        ({ isReplica, user }) => isReplica && user,
+      )!;
+      backend.pause();
+      await direct.query('commit').finally(() => direct.end());
+      await replica.until(locks, '1');
+      await directly('create or replace view redone as select true as a');
+      backend.resume();
+      expect(await waiting).toBe(onPrimary());
       expect(await replica.value(locks)).toBe('0');
     });
 

@@ -1,9 +1,11 @@
 /**
  * A read that is tried on a replica. Its answers are held back, so that the client does not notice if
  * the read fails there and is repeated on the primary. SET is tried likewise in a process that other
- * sessions have used.
+ * sessions have used. A later request of a transaction on a replica is held back too, but can't be
+ * repeated.
  */
 import type { Backend, TransactionStatus } from '../servers/backend.ts';
+import type { Effects } from '../sql/stored-code.ts';
 import type { Traits } from '../sql/traits.ts';
 
 /** A longer answer is passed on, and the read can then no longer be repeated. */
@@ -13,15 +15,16 @@ const READY_BYTES = 6;
 const FINAL = /^(?:57014|53|54)/;
 
 export class Attempt {
-  readonly request: Buffer;
+  /** Null if it can't be repeated. */
+  readonly request: Buffer | null;
   readonly backend: Backend;
   /** The session's transaction before the request. */
   readonly status: TransactionStatus;
   readonly modes: readonly string[] | null;
   /** Conversation.request of the request. */
   readonly number: number;
-  /** The statements that run on a replica because a cache says that they only read. */
-  readonly assumed = new Set<Traits>();
+  /** The statements that run on a replica, each with the effects that it had before, if known. */
+  readonly assumed = new Map<Traits, Effects | undefined>();
   /** What the replica has said about them afterwards. */
   verdict: 'none' | 'awaited' | 'confirmed' | 'refuted' = 'none';
   /** Whether the client has got a part of the answers. */
@@ -35,6 +38,10 @@ export class Attempt {
     this.status = before.status;
     this.modes = before.modes;
     this.number = before.number;
+  }
+
+  get isRepeatable(): boolean {
+    return this.request !== null && !this.isPartlyPassed;
   }
 
   /** Returns false if too much is held now. */

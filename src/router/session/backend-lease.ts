@@ -45,7 +45,7 @@ export class BackendLease {
   readonly tracker = new StateTracker(false);
   readonly cancels: CanceledCommits;
   /**
-   * The queries that precede a hand-over. The client's next request waits for them, or else a fast
+   * The queries that precede a hand-over, or follow it. The client's next request waits for them, or else a fast
    * client would keep its connection for ever.
    */
   yielding: Promise<unknown> | null = null;
@@ -219,6 +219,14 @@ export class BackendLease {
    * @throws the errors of Backends.acquire(), and ClientError
    */
   async move(route: Route): Promise<void> {
+    await this.#move(route);
+    const { backend } = this;
+    if (backend === null || this.yielding !== null || !route.needsLook(backend)) return;
+    await (this.yielding = route.look(backend));
+    this.yielding = null;
+  }
+
+  async #move(route: Route): Promise<void> {
     const { conversation } = this.#holder;
     if (this.backend === null || this.yielding !== null) this.#turn.awaits();
     while (this.yielding !== null) await this.#outwait(() => this.yielding!);

@@ -68,6 +68,11 @@ export class Dispatch {
     return this.#query.traits;
   }
 
+  /** The traits of the statement that an Execute message runs; undefined for a cursor. */
+  executedAt(bytes: Buffer, at: number, end: number): Traits | undefined {
+    return this.#portalAt(bytes, at + HEAD, end)?.traits;
+  }
+
   requestAt(bytes: Buffer, at: number): Request {
     return requestAt(bytes, at, this.prepared, this.#observer.hasNonstandardBackslash);
   }

@@ -32,6 +32,10 @@ export class Route {
   /** The modes of the transaction if nothing else has run in it; otherwise null. */
   modes: readonly string[] | null = NO_MODES;
   readonly #backends: Backends;
+  /** The statements of `repeatable`. */
+  #statements: Traits[] = [];
+  /** The statements of the transaction on a replica, whose portals may go on later. */
+  readonly #begun = new Map<Traits, Effects | undefined>();
   #need: Need;
   #isCommon = false;
   #snapshot: string | undefined;
@@ -88,6 +92,7 @@ export class Route {
   ): boolean {
     const isSplit = this.#backends.endpoint === 'split';
     if (status === 'I') this.modes = NO_MODES;
+    if (this.modes !== null && this.#begun.size > 0) this.#begun.clear();
     this.leaveBy = 'rollback';
     this.repeatable = null;
     this.#isCommon = this.#hasEnded = this.#isPositioned = false;
@@ -103,7 +108,7 @@ export class Route {
     if (!isSplit && status === 'T') return true;
     if (backend.retired) return false;
     if (this.#need === 'write') return !backend.isReplica;
-    return backend.isReplica && !this.#isGlobal;
+    return backend.isReplica && !this.#isGlobal && !this.needsLook(backend);
   }
 
   /** Whether the request ends the replica's transaction, and goes on with something else. */
@@ -152,6 +157,7 @@ export class Route {
     if (bytes === null) return isBlock && !backends.expectsPrimary();
     if (statements.length === 0) return backend?.isReplica === true;
     this.repeatable = bytes;
+    this.#statements = statements;
     return true;
   }
 
@@ -177,22 +183,68 @@ export class Route {
   }
 
   /**
-   * Whether the statements of an answered attempt have only read. A question before them would miss
-   * the DDL for whose lock they have waited. If not, the request is undone, and the next one goes to
-   * the primary.
+   * Whether the replica has to be asked about the next request's code before it runs, so that
+   * confirms() has something to compare with. A long read could not be repeated after an old change.
    */
-  async confirms({ backend, assumed, isPartlyPassed }: Attempt): Promise<boolean> {
+  needsLook({ code, isReplica }: Backend): boolean {
+    if (!isReplica || this.repeatable === null) return false;
+    const { long } = this.#backends.readOnly;
+    return this.#statements.some(
+      (traits) =>
+        namesAnything(traits) && (code.effectsOf(traits) === undefined || long.has(traits)),
+    );
+  }
+
+  /** Asks that. After a failure, confirms() has the request repeated. */
+  look(backend: Backend): Promise<unknown> {
+    return effectsNow(backend.code, this.#statements, this.#loanAt(backend)).catch(() => undefined);
+  }
+
+  #loanAt(backend: Backend): Loan {
+    // The transaction's own snapshot may show older catalogs than those that its statements use.
+    return backend.status === 'I' ? (work) => work(backend) : this.#backends.borrow(backend);
+  }
+
+  /** For a transaction that can't leave its replica. If that has no connection to spare, the primary answers. */
+  #effectsBeside(backend: Backend, statements: Traits[], loan: Loan): Promise<Effects[]> {
     const backends = this.#backends;
-    const statements = [...assumed];
+    return effectsNow(backend.code, statements, loan).catch((error: unknown) => {
+      if (isLockTimeout(error)) throw error;
+      const other = backends.borrow(backends.expectsPrimary() ? 'write' : 'read');
+      return effectsNow(backends.readOnly.code, statements, other);
+    });
+  }
+
+  /**
+   * Whether the statements of an answered attempt have only read. A question before them would miss
+   * the DDL for whose lock they have waited, and one after them the code that has been replaced again.
+   * If not, the request is undone, and the next one goes to the primary.
+   */
+  async confirms(attempt: Attempt): Promise<boolean> {
+    const { backend, assumed, isRepeatable } = attempt;
+    const backends = this.#backends;
+    const { readOnly } = backends;
+    const statements = [...assumed.keys()];
     const isIdle = backend.status === 'I';
-    const loan: Loan = isIdle ? (work) => work(backend) : backends.borrow(backend);
+    const isPinned = attempt.request === null;
+    const loan = this.#loanAt(backend);
+    const mustWait = !isRepeatable || !backends.expectsPrimary();
+    if (attempt.isPartlyPassed) for (const traits of statements) readOnly.long.add(traits);
     const ask = async (): Promise<boolean> => {
-      for (const [i, effects] of (await effectsNow(backend.code, statements, loan)).entries())
-        if (!(await backends.readOnly.confirm(statements[i]!, effects, runOn(loan)))) return false;
+      const found = await (isPinned
+        ? this.#effectsBeside(backend, statements, loan)
+        : effectsNow(backend.code, statements, loan));
+      for (const [i, effects] of found.entries()) {
+        const traits = statements[i]!;
+        if (!isPinned && !(await readOnly.confirm(traits, effects, runOn(loan)))) return false;
+        const before = assumed.get(traits);
+        // A new column or index is no reason to end a session.
+        const isPlain = mustWait && !effects.runsCode && before?.runsCode !== true;
+        if (effects.version !== before?.version && !isPlain) return false;
+      }
       return true;
     };
     backend.resume();
-    const mustWait = isPartlyPassed || !backends.expectsPrimary();
     if (await (mustWait ? outwaitLocks(ask) : ask()).catch(() => false)) return true;
     this.#avoidReplicas();
     // The session had no lock before, or else it could not have come here.
@@ -226,21 +278,30 @@ export class Route {
     const isOutside = this.#hasEnded || traits.steps.slice(0, -1).some(isEnd);
     if (isOutside && (this.#isGlobal || !readOnly.mayRunOnReplica(traits))) return true;
     if (!namesAnything(traits)) return false;
-    if (attempt !== null && readOnly.mayRunOnReplica(traits)) {
-      attempt.assumed.add(traits);
+    if (attempt?.request != null && readOnly.mayRunOnReplica(traits)) {
+      const effects = backend.code.lastEffectsOf(traits);
+      attempt.assumed.set(traits, effects);
+      this.#begun.set(traits, effects);
       return false;
     }
-    // The transaction's own snapshot may show older catalogs than those that the statement uses.
-    const ask = (): Promise<Effects[]> =>
-      effectsNow(backend.code, [traits], backends.borrow(backend)).catch((error: unknown) => {
-        if (isLockTimeout(error)) throw error;
-        const loan = backends.borrow(backends.expectsPrimary() ? 'write' : 'read');
-        return effectsNow(readOnly.code, [traits], loan);
-      });
-    return outwaitLocks(ask).then(
-      ([effects]) => effects!.needsPrimary,
+    return outwaitLocks(() =>
+      this.#effectsBeside(backend, [traits], backends.borrow(backend)),
+    ).then(
+      ([effects]) => {
+        this.#begun.set(traits, effects);
+        return effects!.needsPrimary;
+      },
       () => true,
     );
+  }
+
+  /**
+   * The statements of the transaction whose code a message runs, each with the effects that it had.
+   * @param traits undefined for a cursor
+   */
+  runBy(traits: Traits | undefined): Iterable<[Traits, Effects | undefined]> {
+    if (traits === undefined || traits.borrowsRows) return this.#begun;
+    return this.#begun.has(traits) ? [[traits, this.#begun.get(traits)]] : [];
   }
 
   /** Whether the next read may be able to stay on this replica, although choose() can't tell. */

@@ -214,6 +214,11 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
   reply(bytes: Buffer): boolean {
     const attempt = this.#attempt;
     if (attempt === null) return this.#pass(bytes);
+    // The client may wait for this before it sends the rest of its request.
+    if (attempt.request === null && attempt.number === this.conversation.request) {
+      attempt.isPartlyPassed = true;
+      return this.#pass(bytes);
+    }
     if (attempt.hold(bytes)) return true;
     return attempt.assumed.size > 0 ? this.#pass(attempt.takeMost()) : this.#passAttemptOn();
   }
@@ -272,8 +277,7 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     if (error?.code === UNCONFIRMED) return this.#lose(error, partly, error);
     // The shutdown of a replica looks like pg_terminate_backend(), whose read is not to be repeated.
     const attempt = this.#attempt;
-    if (attempt === null || attempt.isPartlyPassed || !isTermination(error))
-      return this.#lose(error, partly);
+    if (attempt?.isRepeatable !== true || !isTermination(error)) return this.#lose(error, partly);
     void this.#backends
       .isRunning(attempt.backend)
       .then((isRunning) => this.#lose(error, partly, isRunning ? STOPPED : undefined));
@@ -305,7 +309,7 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     if (attempt.isPartlyPassed) this.#pass(attempt.takeMost());
     void this.#route.confirms(attempt).then((isConfirmed) => {
       attempt.verdict = isConfirmed ? 'confirmed' : 'refuted';
-      if (!isConfirmed && attempt.isPartlyPassed) this.end(REDEFINED);
+      if (!isConfirmed && !attempt.isRepeatable) this.end(REDEFINED);
       else if (this.backend === null) this.#afterInput();
       else this.answered();
     });
@@ -318,7 +322,7 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     const { errorCode } = conversation;
     const repeats = this.#route.isSplitReplica(attempt.backend)
       ? attempt.verdict === 'refuted' ||
-        (!attempt.isPartlyPassed &&
+        (attempt.isRepeatable &&
           isWorthRepeating(errorCode) &&
           this.#route.leavesReplica(attempt.backend))
       : this.#lease.retriesInNewProcess(attempt.backend, errorCode);
@@ -331,7 +335,7 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     conversation.rewind(attempt.status);
     this.#route.modes = attempt.modes;
     if (awaitsAnswers(this.#gate)) this.#go('resume');
-    this.#intake.resume(attempt.request);
+    this.#intake.resume(attempt.request!);
     return true;
   }
 
@@ -491,6 +495,10 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
       this.#place(type, bytes, at, end) ??
       (traits === undefined ? null : this.#guard(type, traits, backend!));
     if (decision !== null) return decision;
+    if (backend !== null && this.#route.isSplitReplica(backend)) {
+      if (traits !== undefined) this.#assume(traits, backend);
+      else if (type === 'E') this.#assume(this.#dispatch.executedAt(bytes, at, end), backend);
+    }
     const signal = this.#result.kind === 'signal' ? this.#result.send : null;
     const verdict = this.#dispatch.enter(type, bytes, at, end, backend, signal);
     if (verdict === 'queue' || verdict === 'restore') return this.#hold(verdict);
@@ -567,6 +575,20 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     if (!forbids) return null;
     this.#dispatch.refuse(type, backend, NEEDS_PRIMARY);
     return 'drop';
+  }
+
+  /** Has Route.confirms() look at the code that a later request of a transaction runs on a replica. */
+  #assume(traits: Traits | undefined, backend: Backend): void {
+    if (this.#attempt?.request != null) return;
+    const { conversation } = this;
+    const { status, request: number } = conversation;
+    for (const [statement, effects] of this.#route.runBy(traits)) {
+      if (this.#attempt === null) {
+        this.#attempt = new Attempt({ request: null, backend, status, modes: null, number });
+        conversation.errorCode = null;
+      }
+      this.#attempt.assumed.getOrInsert(statement, effects);
+    }
   }
 
   /** Finds out whether the statement signals a session of this router. */

@@ -25,6 +25,8 @@ export class ReadOnlyStatements {
   readonly #known = new WeakMap<Traits, { at: number; readOnly: boolean }>();
   /** For the statements of a read-only transaction, if their replica has no connection to spare. */
   readonly code = new StoredCode();
+  /** The statements that have had an answer which was too long to be held back. */
+  readonly long = new WeakSet<Traits>();
   /** For check(), which may wait for a connection that a user of `code` has. */
   readonly #checked = new StoredCode();
   /** The results of confirm(). A change of the code leads to other Effects. */

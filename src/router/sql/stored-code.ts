@@ -77,6 +77,8 @@ export class StoredCode {
   readonly #byName = new Map<string, Entry>();
   /** Each statement's effects, and the names on which they rest. */
   #known = new WeakMap<Traits, { effects: Effects; names: ReadonlySet<string> }>();
+  /** The latest effects of each statement, which outlast #forget(). */
+  readonly #last = new WeakMap<Traits, Effects>();
   /** The statements that wait for a Check. The next question covers all of them. */
   readonly #waiting = new Set<Traits>();
   /** The last Stamps.lull, and values of performance.now() between which it has certainly lasted. */
@@ -99,6 +101,11 @@ export class StoredCode {
     if (known !== undefined || this.#tried.has(traits)) return known;
     this.#tried.add(traits);
     return this.#derive(traits, new Set());
+  }
+
+  /** Like effectsOf(), however old the answer is. */
+  lastEffectsOf(traits: Traits): Effects | undefined {
+    return this.effectsOf(traits) ?? this.#last.get(traits);
   }
 
   /**
@@ -219,7 +226,10 @@ export class StoredCode {
     );
     if (missing.size > 0) return undefined;
     const effects = {
-      version: [...reached].map((name) => this.#byName.get(name)!.stamp).join(),
+      version: [...reached]
+        .map((name) => this.#byName.get(name)!.stamp ?? '?')
+        .sort()
+        .join(),
       runsCode: all.some(({ runsCode }) => runsCode),
       leavesState: all.some(({ leavesState }) => leavesState) || traits.isOpaque,
       showsChange: all.some(({ showsChange }) => showsChange),
@@ -230,6 +240,7 @@ export class StoredCode {
       needsPrimary: all.some(({ needsPrimary }) => needsPrimary),
     };
     this.#known.set(traits, { effects, names: reached });
+    this.#last.set(traits, effects);
     return effects;
   }
 
