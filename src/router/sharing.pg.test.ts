@@ -2,9 +2,9 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import type { Client } from 'pg';
-import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import type { TestPostgres } from '../wal/testing/postgres.ts';
-import { TestRouter, value } from './testing/test-router.ts';
+import { failure, TestRouter, value } from './testing/test-router.ts';
 import { quickPassword, serverForRouter } from './testing/test-server.ts';
 
 const BOB = { user: 'bob', password: 'bob' };
@@ -17,6 +17,7 @@ beforeAll(async () => {
   const admin = await server.connect();
   await admin.query(`create role bob login ${quickPassword('bob')};
     create table t (i serial); grant all on t, t_i_seq to ann;
+    create view shown as select current_setting('app.new', true); grant select on shown to ann;
     create function forget() returns void language plpgsql as 'begin reset all; end'`);
   await admin.end();
 });
@@ -72,6 +73,78 @@ it.each(['reset all', 'discard all', 'reset application_name', 'select forget()'
     ]);
   },
 );
+
+describe('code that is replaced before the router has seen it', () => {
+  const define = (body: string): Promise<unknown> =>
+    server.value(`create or replace function f() returns void language plpgsql
+      as $$ begin ${body}; end $$`);
+  const setting = (name: string): string => `select nullif(current_setting('${name}', true), '')`;
+  /** Returns the session that has run the code, and one that has had its connection since. */
+  const afterRunning = async (body: string, before: string[]): Promise<[Client, Client]> => {
+    await start(1);
+    const [one, two] = [await router.connect(), await router.connect()];
+    await define('null');
+    for (const sql of before) await two.query(sql);
+    // The router looks nothing up during a transaction.
+    await one.query('begin');
+    await define(body);
+    // A transaction hears of DDL when it takes a lock.
+    await one.query('table t; select f()');
+    await define('null');
+    await one.query('commit');
+    await two.query('select');
+    return [one, two];
+  };
+
+  it.each([
+    [['select f()', setting('app.tenant')]],
+    [['select f()', "set local app.tenant = 'b'"]],
+    [[setting('app.tenant')]],
+  ])('leaves its settings to its session alone, after %j', async (before) => {
+    const [one, two] = await afterRunning("set app.tenant = 'a'; set work_mem = '77MB'", before);
+    for (const [client, tenant, memory] of [
+      [two, null, '4MB'],
+      [one, 'a', '77MB'],
+    ] as const) {
+      expect(await value(client, setting('app.tenant'))).toBe(tenant);
+      expect(await value(client, 'show work_mem')).toBe(memory);
+    }
+  });
+
+  it('leaves its settings to a transaction that has not heard of the replacement', async () => {
+    await start(2);
+    await define("set app.tenant = 'a'");
+    const [one, two, three] = [
+      await router.connect(),
+      await router.connect(),
+      await router.connect(),
+    ];
+    await three.query('begin');
+    // The other process now has the function in its cache.
+    await two.query('begin; select f(); rollback');
+    await one.query('begin');
+    await define('null');
+    await three.query('select f(); commit');
+    await two.query('begin; select f()');
+    await one.query('select f()');
+    await one.query('commit');
+    await three.query('select');
+    expect(await value(one, setting('app.tenant'))).toBe('a');
+  });
+
+  it.each([
+    setting('app.new'),
+    'show app.new',
+    "select current_setting('app.' || 'new', true)",
+    'table shown',
+  ])('ends its session at `%s`, if the router could not know that name', async (read) => {
+    const [one, two] = await afterRunning("set app.new = 'a'", ['select f()']);
+    expect(await value(two, setting('app.new'))).toBe(null);
+    await one.query("set app.other = 'b'");
+    expect(await value(one, setting('app.other'))).toBe('b');
+    expect(await failure(one.query(read))).toBe('57P01');
+  });
+});
 
 it('superusers get connections while listeners keep all others', async () => {
   await start(2);

@@ -56,6 +56,7 @@ export const TIMED_OUT = new Error('the time is up');
 const vacated = (): PgorbitError =>
   new PgorbitError('host-unreachable', 'the server is not used any more');
 
+const MOST_LEFT = 100;
 /** After this many, at least half a second has passed. */
 const STALLED_SWEEPS = 2;
 /** For how long #opensEnough() limits the number of connections that are opened concurrently. */
@@ -93,6 +94,8 @@ export class BackendPool {
   readonly #keys = new Map<Backend, string>();
   /** Who has opened them. */
   readonly #openers = new WeakMap<Backend, Counted>();
+  /** Backend.code by key. DDL may spend all connections of a kind, just when its past matters. */
+  readonly #leftCode = new Map<string, Backend['code']>();
   readonly #free: Free[] = [];
   /** The connections of resting sessions, the one that has rested longest first. */
   readonly #resting = new Set<Backend>();
@@ -434,6 +437,8 @@ export class BackendPool {
         if (refusal !== undefined && vacating === undefined) refusal.retryAt = performance.now();
         this.#opening.delete(waiting);
         backend.retired = signal.aborted;
+        backend.code = this.#leftCode.get(kind.key) ?? backend.code;
+        this.#leftCode.delete(kind.key);
         for (const [other, key] of this.#keys) if (key === kind.key) backend.code = other.code;
         this.#keys.set(backend, kind.key);
         this.#openers.set(backend, kind);
@@ -458,6 +463,8 @@ export class BackendPool {
   }
 
   #closed(backend: Backend): void {
+    if (this.#leftCode.size >= MOST_LEFT) this.#leftCode.clear();
+    if (backend.isSpent) this.#leftCode.set(this.#keys.get(backend)!, backend.code);
     this.#keys.delete(backend);
     this.#resting.delete(backend);
     const free = this.#free.findIndex((one) => one.backend === backend);

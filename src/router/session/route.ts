@@ -200,6 +200,12 @@ export class Route {
     return effectsNow(backend.code, this.#statements, this.#loanAt(backend)).catch(() => undefined);
   }
 
+  /** Like look(), for a session whose own connection may be busy, or be taken meanwhile. */
+  lookBeside(backend: Backend, traits: Traits): Promise<unknown> {
+    const loan = this.#backends.borrow(backend);
+    return effectsNow(backend.code, [traits], loan).catch(() => undefined);
+  }
+
   #loanAt(backend: Backend): Loan {
     // The transaction's own snapshot may show older catalogs than those that its statements use.
     return backend.status === 'I' ? (work) => work(backend) : this.#backends.borrow(backend);

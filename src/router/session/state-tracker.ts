@@ -19,6 +19,7 @@ import { forgetReadOnly } from '../sql/read-only.ts';
 import {
   forgetStoredCode,
   StoredCode,
+  type Change,
   type Check,
   type Run,
   type Effects,
@@ -43,6 +44,7 @@ const UNKNOWN: Effects = {
   showsChange: true,
   dependsOnServer: true,
   customSettings: [],
+  readsSettings: [],
   hidesSettings: true,
   tie: UNREAD,
   needsPrimary: true,
@@ -51,13 +53,19 @@ const UNKNOWN: Effects = {
 /** What runs at a commit has been noted with the statement that has deferred it. */
 const onlyControls = ({ steps }: Traits): boolean => steps.every(isControl);
 
-/** Statements, each with the first effects that have been noted for it, if any. */
-type Statements = Map<Traits, Effects | null>;
+/** What was known of a statement when it first ran. */
+interface Ran {
+  /** The effects that have been noted for it, if any. */
+  noted: Effects | null;
+  /** performance.now() when its transaction began. That need not hear of later DDL. */
+  since: number;
+}
+type Statements = Map<Traits, Ran>;
 
-function addTo(statements: Statements, traits: Traits, noted: Effects | null): void {
-  if (statements.size < MOST_UNCHECKED || statements.has(traits))
-    statements.set(traits, statements.get(traits) ?? noted);
-  else statements.set(ANYTHING, null);
+function addTo(statements: Statements, traits: Traits, ran: Ran): void {
+  if (statements.has(traits)) return;
+  if (statements.size < MOST_UNCHECKED) statements.set(traits, ran);
+  else statements.set(ANYTHING, { ...ran, noted: null });
 }
 
 /** Makes do with a coarser answer if a table is locked. */
@@ -125,9 +133,16 @@ export class StateTracker {
   #readsSince = -Infinity;
   /** A value of performance.now() at which the last statement had ended; Infinity if none is known. */
   #ranAt = 0;
+  /** performance.now() before the present transaction; Infinity between two. */
+  #beganAt = Infinity;
   /** Whether the current transaction may have created or changed stored code. */
   #defines = false;
   readonly #customSettings = new Set<string>();
+  /**
+   * Whether replaced code may have set custom settings that are not in #customSettings, and whether
+   * the session has left their process since.
+   */
+  #unnamed: 'none' | 'here' | 'left' = 'none';
   #redefines = false;
   /** The stored code as the session's transactions see it. */
   #ownCode: StoredCode | null = null;
@@ -190,6 +205,19 @@ export class StateTracker {
     return hasRole || this.#hasChanged || tie === 'SET SESSION AUTHORIZATION';
   }
 
+  /** Whether lacks() can be true. */
+  get mayLackSettings(): boolean {
+    return this.#unnamed === 'left';
+  }
+
+  /** Whether a statement with these findings reads a setting that the session may have lost. */
+  lacks(...all: Findings[]): boolean {
+    const isKnown = (name: string): boolean =>
+      this.#customSettings.has(name) ||
+      all.some(({ customSettings }) => customSettings.includes(name));
+    return this.mayLackSettings && !all.every(({ readsSettings }) => readsSettings.every(isKnown));
+  }
+
   get traces(): symbol | null {
     return this.#traces;
   }
@@ -223,6 +251,7 @@ export class StateTracker {
     functions: { isUserDefined(name: string): boolean },
     isFollowed = false,
   ): void {
+    if (this.#beganAt === Infinity) this.#beganAt = performance.now();
     this.#noteFindings(traits);
     if (traits.leavesState && !isFollowed) this.stale = 'yes';
     this.#hasCalled ||= traits.words.length > 0;
@@ -230,7 +259,8 @@ export class StateTracker {
     // The shared cache does not know what the transaction has defined.
     const effects = this.#defines ? undefined : backend.code.effectsOf(traits);
     this.#ranAt = Infinity;
-    if (effects === undefined) addTo(this.#unchecked, traits, null);
+    if (effects === undefined)
+      addTo(this.#unchecked, traits, { noted: null, since: this.#beganAt });
     else {
       this.#noteEffects(effects);
       this.#trust(traits, effects);
@@ -255,6 +285,7 @@ export class StateTracker {
 
   /** The server is about to analyze a statement, which may run the constraints of a domain. */
   parses(traits: Traits, { code }: Backend): void {
+    if (this.#beganAt === Infinity) this.#beganAt = performance.now();
     if (this.#readsSince === -Infinity || onlyControls(traits)) return;
     const effects = code.effectsOf(traits);
     if (effects?.runsCode === false && !traits.seesPrepared) this.#trust(traits, effects);
@@ -269,8 +300,9 @@ export class StateTracker {
     else this.#traces = backend.traces ??= Symbol();
   }
 
-  #trust(traits: Traits, effects: Effects): void {
-    if (this.#trusted !== null && namesAnything(traits)) addTo(this.#trusted, traits, effects);
+  #trust(traits: Traits, effects: Effects, since = this.#beganAt): void {
+    if (this.#trusted?.has(traits) === false && namesAnything(traits))
+      addTo(this.#trusted, traits, { noted: effects, since });
   }
 
   #restsSince(): number {
@@ -279,7 +311,7 @@ export class StateTracker {
 
   #distrust(): void {
     if (!this.#trusted?.size) return;
-    for (const [traits, noted] of this.#trusted) addTo(this.#unchecked, traits, noted);
+    for (const [traits, ran] of this.#trusted) addTo(this.#unchecked, traits, ran);
     this.#trusted.clear();
   }
 
@@ -364,6 +396,7 @@ export class StateTracker {
 
   transactionEnded(): void {
     this.followed.settle('unknown');
+    this.#beganAt = Infinity;
     if (this.#defines) forgetStoredCode();
     if (this.#redefines) forgetReadOnly();
     this.#defines = this.#redefines = false;
@@ -376,6 +409,7 @@ export class StateTracker {
   clean(backend: Backend): Promise<void> | null {
     backend.served = (backend.served ?? this.#id) === this.#id ? this.#id : 'several';
     this.needsNewProcess = false;
+    if (this.#unnamed === 'here') this.#unnamed = 'left';
     const isForeign = backend.traces !== null && backend.traces !== this.#traces;
     const reset = isForeign ? removeTraces(backend) : null;
     this.#readsSince = backend.traces === null ? performance.now() : -Infinity;
@@ -464,15 +498,12 @@ export class StateTracker {
       const found = await lookUp(backend.code, statements, run, this.#trusted ? check : undefined);
       for (const [i, effects] of found.entries()) {
         const traits = statements[i]!;
-        const noted = this.#unchecked.get(traits);
+        const { noted, since = asOf } = this.#unchecked.get(traits) ?? {};
         if (!isDeepStrictEqual(effects, noted)) this.#noteEffects(effects);
-        if (noted != null && effects.version !== noted.version) {
-          // Yet another version may have run in between, and have left what no reset removes.
-          backend.isSpent = true;
-          this.doubt();
-        }
+        if (this.#trusted !== null && namesAnything(traits))
+          this.#noteUnseen(backend, backend.code.changeSince(traits, since));
         // The client has gone on meanwhile.
-        if (this.#ranAt > asOf) this.#trust(traits, effects);
+        if (this.#ranAt > asOf) this.#trust(traits, effects, asOf);
       }
     } catch (error) {
       if (error === INTERRUPTED || backend.closed) return;
@@ -481,6 +512,21 @@ export class StateTracker {
       this.#checking = null;
     }
     for (const traits of statements) this.#unchecked.delete(traits);
+  }
+
+  /**
+   * After a change, a statement may have run a version of its code that no lookup has seen. The next
+   * read of the state therefore tries all custom settings that anybody has named.
+   */
+  #noteUnseen(backend: Backend, change: Change): void {
+    if (change === 'none') return;
+    this.doubt();
+    for (const name of backend.code.settings)
+      if (this.#customSettings.size < MOST_SETTINGS / 2) this.#customSettings.add(name);
+    if (change === 'unknown') return;
+    // That version may have left what no reset removes.
+    backend.isSpent = true;
+    if (change === 'replaced' && this.#unnamed === 'none') this.#unnamed = 'here';
   }
 
   #noteEffects(effects: Effects): void {

@@ -8,6 +8,8 @@ import { SOME_NAME, unfold, type Unfolded } from './dynamic-sql.ts';
 export interface Findings {
   /** The settings that it changes and that `pg_settings` does not show: `role`, and `app.tenant`. */
   customSettings: readonly string[];
+  /** The custom settings that it reads. The empty name stands for one that is computed. */
+  readsSettings: readonly string[];
   /** Whether it may change further custom settings, if only for the transaction. */
   hidesSettings: boolean;
   /** Why the session needs its connection afterwards, although no query would reveal that. */
@@ -47,6 +49,10 @@ const SET = new RegExp(
 );
 const SET_CONFIG = new RegExp(
   String.raw`\bset_config"?${GAP}\(${GAP}(?:'+([^'\\]{1,200})'+(?: ?: ?: ?\w+)?${GAP},)?`,
+  'gi',
+);
+const READS_SETTING = new RegExp(
+  String.raw`\bcurrent_setting"?${GAP}\(${GAP}(?:'+([^'\\]{1,200})'+(?: ?: ?: ?\w+)?${GAP}[,)])?|\bshow (\w+ \. [\w .]{1,200}?) (?:;|into)`,
   'gi',
 );
 /** Where a statement begins in unfolded code. */
@@ -100,6 +106,11 @@ export function findingsIn({ text, isComplete }: Unfolded): Findings {
   if (KEEP_IN_PROCESS.test(text)) tie = IN_PROCESS;
   return {
     customSettings: found.customSettings,
+    readsSettings: customAmong(
+      text
+        .matchAll(READS_SETTING)
+        .map(([, name, shown]) => name ?? shown?.replaceAll(' ', '') ?? ''),
+    ),
     hidesSettings,
     tie,
     needsPrimary: tie !== null || NEEDS_PRIMARY.test(text) || DIFFER_ON_REPLICA.test(text),
@@ -140,6 +151,10 @@ export function settingsOf(names: Iterable<string>): Pick<Findings, 'customSetti
   const isMisread = customSettings.some((name) => /[^ -~]/.test(name));
   return { customSettings, tie: isSeeded ? SEEDED : isMisread ? COMPUTED : null };
 }
+
+/** For Findings.readsSettings. */
+export const customAmong = (names: Iterable<string>): string[] =>
+  [...new Set(names)].flatMap((name) => (/^$|\./.test(name) ? name.toLowerCase() : []));
 
 /** Whether the last of the arguments that begin at `from` is `true`. */
 function endsWithTrue(text: string, from: number): boolean {

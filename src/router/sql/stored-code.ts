@@ -49,6 +49,12 @@ interface Code extends Omit<Effects, 'version'> {
   names: readonly string[];
 }
 
+/** A statement's effects, and the names on which they rest. */
+interface Derived {
+  effects: Effects;
+  names: ReadonlySet<string>;
+}
+
 /** What the catalogs have said about a name. */
 interface Entry {
   codes: Code[];
@@ -58,8 +64,26 @@ interface Entry {
   lull: string | null;
 }
 
+/**
+ * What may have happened to a statement's code. `unknown`: a name had not been looked up before.
+ * `altered`: an object without code has changed.
+ */
+export type Change = (typeof CHANGES)[number];
+const CHANGES = ['none', 'unknown', 'altered', 'replaced'] as const;
+
+/** The latest stamp of a name, and performance.now() when a lookup first found it. */
+interface Sighting {
+  stamp: string;
+  at: number;
+  runsCode: boolean;
+  change: Change;
+}
+
 /** How long results are cached. Until then, only a Check notices DDL that bypasses this process. */
 const KEPT_MS = 10_000;
+
+const MOST_SETTINGS = 200;
+const MOST_SIGHTINGS = 50_000;
 
 const UNCHECKED = { stamps: undefined, checkedAt: 0, lull: null };
 
@@ -74,11 +98,13 @@ export function forgetStoredCode(): void {
 export class StoredCode {
   /** performance.now() until which a Check is expected to fail, because a catalog is locked. */
   lockedUntil = 0;
+  /** The custom settings that statements and their code have named. A server can't list them. */
+  readonly settings = new Set<string>();
   readonly #byName = new Map<string, Entry>();
-  /** Each statement's effects, and the names on which they rest. */
-  #known = new WeakMap<Traits, { effects: Effects; names: ReadonlySet<string> }>();
-  /** The latest effects of each statement, which outlast #forget(). */
-  readonly #last = new WeakMap<Traits, Effects>();
+  #known = new WeakMap<Traits, Derived>();
+  /** Like #known, but it outlasts #forget(), as #sightings do. */
+  readonly #last = new WeakMap<Traits, Derived>();
+  readonly #sightings = new Map<string, Sighting>();
   /** The statements that wait for a Check. The next question covers all of them. */
   readonly #waiting = new Set<Traits>();
   /** The last Stamps.lull, and values of performance.now() between which it has certainly lasted. */
@@ -105,7 +131,7 @@ export class StoredCode {
 
   /** Like effectsOf(), however old the answer is. */
   lastEffectsOf(traits: Traits): Effects | undefined {
-    return this.effectsOf(traits) ?? this.#last.get(traits);
+    return this.effectsOf(traits) ?? this.#last.get(traits)?.effects;
   }
 
   /**
@@ -126,6 +152,19 @@ export class StoredCode {
         this.#lookingUp = null;
       }
     return statements.map((traits) => this.#known.get(traits)!.effects);
+  }
+
+  /**
+   * The most that may have happened since a value of performance.now(), to a statement that lookUp()
+   * has just returned for a Check.
+   */
+  changeSince(traits: Traits, since: number): Change {
+    let most = 0;
+    for (const name of this.#last.get(traits)?.names ?? []) {
+      const { at = Infinity, change = 'unknown' } = this.#sightings.get(name) ?? {};
+      if (at > since) most = Math.max(most, CHANGES.indexOf(change));
+    }
+    return CHANGES[most]!;
   }
 
   /** Whether Checks have shown that nothing was committed between two values of performance.now(). */
@@ -184,7 +223,21 @@ export class StoredCode {
         ...(names[i] === ANY && { names: [], showsChange: false, needsPrimary: false }),
       });
     }
-    for (const [i, name] of names.entries()) this.#byName.set(name, entries[i]!);
+    // The code may be newer, though, and so hide the version that has run.
+    const later = check === undefined ? [] : (await this.#ask(names, check)).stamps;
+    for (const [i, name] of names.entries()) {
+      this.#byName.set(name, entries[i]!);
+      for (const stamp of [stamps[i], later[i]]) this.#sight(name, stamp, entries[i]!.codes);
+    }
+  }
+
+  #sight(name: string, stamp: string | undefined, codes: readonly Code[]): void {
+    const former = this.#sightings.get(name);
+    if (stamp === undefined || stamp === former?.stamp) return;
+    if (this.#sightings.size >= MOST_SIGHTINGS) this.#sightings.clear();
+    const runsCode = codes.some((code) => code.runsCode);
+    const change = !former ? 'unknown' : runsCode || former.runsCode ? 'replaced' : 'altered';
+    this.#sightings.set(name, { stamp, at: performance.now(), runsCode, change });
   }
 
   /** Forgets everything if one name has changed, because a renamed object changes the text of others. */
@@ -234,13 +287,17 @@ export class StoredCode {
       leavesState: all.some(({ leavesState }) => leavesState) || traits.isOpaque,
       showsChange: all.some(({ showsChange }) => showsChange),
       customSettings: all.flatMap(({ customSettings }) => customSettings),
+      readsSettings: all.flatMap(({ readsSettings }) => readsSettings),
       hidesSettings: all.some(({ hidesSettings }) => hidesSettings),
       dependsOnServer: all.some(({ dependsOnServer }) => dependsOnServer),
       tie: all.find(({ tie }) => tie !== null)?.tie ?? null,
       needsPrimary: all.some(({ needsPrimary }) => needsPrimary),
     };
     this.#known.set(traits, { effects, names: reached });
-    this.#last.set(traits, effects);
+    this.#last.set(traits, { effects, names: reached });
+    for (const { customSettings, readsSettings } of [traits, effects])
+      for (const name of [...customSettings, ...readsSettings])
+        if (name.includes('.') && this.settings.size < MOST_SETTINGS) this.settings.add(name);
     return effects;
   }
 
@@ -276,6 +333,7 @@ const HARMLESS: Omit<Code, 'onWrite'> = {
   showsChange: false,
   dependsOnServer: false,
   customSettings: [],
+  readsSettings: [],
   hidesSettings: false,
   tie: null,
   needsPrimary: false,

@@ -7,6 +7,7 @@ import { LOGIN } from './code-query.ts';
 import {
   callsIn,
   COMPUTED,
+  customAmong,
   DIFFER_ON_REPLICA,
   DYNAMIC,
   findingsIn,
@@ -107,6 +108,7 @@ export const ANYTHING: Traits = {
   operators: [],
   types: [],
   customSettings: [],
+  readsSettings: [],
   hidesSettings: false,
   tie: 'a statement that is too long to be read',
   needsPrimary: true,
@@ -201,6 +203,7 @@ function describe(statements: [string, Node][]): Traits {
   let hidesSettings = false;
   let writes = false;
   const customSettings = new Set<string>();
+  const readsSettings: string[] = [];
   let leavesState = false;
   let tie: string | null = null;
   let needsPrimary = false;
@@ -228,6 +231,7 @@ function describe(statements: [string, Node][]): Traits {
       for (const name of found.customSettings) customSettings.add(name);
       for (const name of callsIn(body) ?? []) functions.add(name);
       for (const name of namesIn(`${body} ${code.text}`)) words.add(name);
+      readsSettings.push(...found.readsSettings);
       tie ??= found.tie;
       hidesSettings ||= found.hidesSettings;
       // A block can't rely on nextval() of an earlier transaction without failing the first time.
@@ -249,6 +253,7 @@ function describe(statements: [string, Node][]): Traits {
       functions.add(name);
       const setting = firstString(fields['args']).toLowerCase();
       tellsServer ||= name === 'current_setting' && TELL_THE_SERVER.has(setting);
+      if (name === 'current_setting') readsSettings.push(setting);
       if (name === 'set_config') customSettings.add(setting);
       hidesSettings ||= (name === 'set_config' && setting === '') || RUNS_QUERY.test(name);
       if (RUNS_QUERY.test(name)) tie ??= DYNAMIC;
@@ -265,6 +270,7 @@ function describe(statements: [string, Node][]): Traits {
       leavesState ||= fields['relpersistence'] === 't' || fields['schemaname'] === 'pg_temp';
     }
     if (kind === 'VariableSetStmt') customSettings.add(String(fields['name'] ?? '').toLowerCase());
+    if (kind === 'VariableShowStmt') readsSettings.push(String(fields['name']));
     for (const [key, value] of Object.entries(fields)) visit(key, value);
   };
   for (const [kind, node] of statements) visit(kind, node);
@@ -314,6 +320,7 @@ function describe(statements: [string, Node][]): Traits {
     operators: [...operators],
     types: [...types],
     customSettings: settings.customSettings,
+    readsSettings: customAmong(readsSettings),
     hidesSettings,
     tie,
     needsPrimary:
