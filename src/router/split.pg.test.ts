@@ -1,9 +1,11 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from 'pg';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { suiteVersions, type TestPostgres } from '../wal/testing/postgres.ts';
 import { ClientConnection } from '../wire/client.ts';
 import { query } from '../wire/frontend.ts';
 import type { Topology } from './servers/servers.ts';
+import { Route } from './session/route.ts';
 import { ReadOnlyStatements } from './sql/read-only.ts';
 import { traitsOf } from './sql/statement.ts';
 import type { Run } from './sql/stored-code.ts';
@@ -247,6 +249,25 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
       expect(await value(client, read)).toBe(onPrimary());
       expect(await replica.value(locks)).toBe('0');
       await client.query('insert into t values (1)');
+    });
+
+    it.each([
+      [{}, 'each'],
+      [{ consistency: 'session' }, 'few'],
+    ] as const)('with %o, asks about %s of the reads of a table', async (options, asked) => {
+      const client = await reader(read, 'table', options);
+      const confirms = vi.spyOn(Route.prototype, 'confirms');
+      onTestFinished(() => confirms.mockRestore());
+      const began = performance.now();
+      let reads = 0;
+      for (let i = 0; i < 30; i += 1) if ((await value(client, read)) === onReplica()) reads += 1;
+      const periods = 1 + (performance.now() - began) / 100;
+      expect(reads).toBeGreaterThan(0);
+      if (asked === 'each') expect(confirms).toHaveBeenCalledTimes(reads);
+      else expect(confirms.mock.calls.length).toBeLessThanOrEqual(periods);
+      await directly(`drop table redone; ${LOCKING}`);
+      await sleep(100);
+      expect(await value(client, read)).toBe(onPrimary());
     });
 
     it('notices a view that comes earlier in search_path', async () => {

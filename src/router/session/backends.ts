@@ -19,6 +19,8 @@ export type Loan = <T>(work: (backend: Backend) => Promise<T>) => Promise<T>;
 export interface Backends {
   readonly endpoint: Endpoint;
   readonly consistency: Consistency;
+  /** Whether the user has written a consistency that lets reads of `split` see an earlier state. */
+  readonly isRelaxed: boolean;
   readonly readOnly: ReadOnlyStatements;
   /**
    * Returns a connection without the state of another session. Waits while there is no server.

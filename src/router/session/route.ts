@@ -286,7 +286,8 @@ export class Route {
     if (!namesAnything(traits)) return false;
     if (attempt?.request != null && readOnly.mayRunOnReplica(traits)) {
       const effects = backend.code.lastEffectsOf(traits);
-      attempt.assumed.set(traits, effects);
+      if (!backends.isRelaxed || !readOnly.wasJustPlain(effects))
+        attempt.assumed.set(traits, effects);
       this.#begun.set(traits, effects);
       return false;
     }

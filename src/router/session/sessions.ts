@@ -87,6 +87,7 @@ export class RouterSessions implements Sessions {
         // A standby site has no primary that could be asked, and acknowledges no commit.
         return isGlobal && !servers.isStandbySite ? 'global' : consistency;
       },
+      isRelaxed: !isGlobal && consistency !== 'global',
       readOnly,
       acquire: (options) => servers.acquire(login, options),
       suits: (backend, options) => servers.suits(backend, login, options),

@@ -11,6 +11,8 @@ import type { Traits } from './traits.ts';
 /** How long a result is cached. */
 const KEPT_MS = 10_000;
 
+const JUST_MS = 100;
+
 let redefinedAt = -Infinity;
 
 /** To be called after a transaction that may have changed which code a statement runs. */
@@ -29,8 +31,8 @@ export class ReadOnlyStatements {
   readonly long = new WeakSet<Traits>();
   /** For check(), which may wait for a connection that a user of `code` has. */
   readonly #checked = new StoredCode();
-  /** The results of confirm(). A change of the code leads to other Effects. */
-  readonly #confirmed = new WeakSet<Effects>();
+  /** performance.now() of the last success of confirm(). A change of the code leads to other Effects. */
+  readonly #confirmed = new WeakMap<Effects, number>();
 
   /** Returns false for a statement that has not been checked yet. */
   mayRunOnReplica(traits: Traits): boolean {
@@ -71,13 +73,20 @@ export class ReadOnlyStatements {
    * @throws the errors of `run`
    */
   async confirm(traits: Traits, effects: Effects, run: Run): Promise<boolean> {
-    if (this.#confirmed.has(effects)) return true;
     const briefly: Run = (sql) =>
       run(`set local lock_timeout = 20; set local statement_timeout = 0; ${sql}`);
-    const readOnly = suitReplica(effects) && (await isReadOnly(traits, briefly, new Set()));
-    if (readOnly) this.#confirmed.add(effects);
+    const readOnly =
+      this.#confirmed.has(effects) ||
+      (suitReplica(effects) && (await isReadOnly(traits, briefly, new Set())));
+    if (readOnly) this.#confirmed.set(effects, performance.now());
     else this.#known.set(traits, { at: performance.now(), readOnly });
     return readOnly;
+  }
+
+  /** Whether confirm() has just found that the statement reads nothing but tables. */
+  wasJustPlain(effects: Effects | undefined): boolean {
+    if (effects?.runsCode !== false) return false;
+    return performance.now() - (this.#confirmed.get(effects) ?? -Infinity) < JUST_MS;
   }
 }
 
