@@ -1,10 +1,14 @@
 /** A sharded cluster: when the primary of a datanode is killed, its replica takes over. */
 import { existsSync } from 'node:fs';
+import { networkInterfaces } from 'node:os';
 import { Client } from 'pg';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { nodeCertificate } from '../src/engine/node-certificate.ts';
 import { describeEngines } from '../src/sharding/testing/engines.ts';
 import { agentDir } from '../src/system/home.ts';
+import { feedFolder, socketIn } from '../src/topology/lines.ts';
+import { memberRequest, requestOperation } from '../src/topology/member-operation.ts';
+import { isLocal } from '../src/wire/remote-tls.ts';
 import { TestCluster } from './support/cluster.ts';
 import { describeLeftovers } from './support/leftovers.ts';
 import { quorumManifest, shardedManifest } from './support/manifest.ts';
@@ -13,6 +17,10 @@ import { audit, BANK, connect, runAt, Transfers } from './support/transfers.ts';
 
 /** The permitted errors: serialization_failure and transaction_resolution_unknown. */
 const EXPECTED = new Set(['40001', '08007']);
+/** Only connections to such an address use TLS, as those between machines do. */
+const address = Object.values(networkInterfaces())
+  .flat()
+  .find((one) => one?.family === 'IPv4' && !isLocal(one.address))?.address;
 
 describeEngines([EMBEDDED_18], (engine, version) => {
   let cluster: TestCluster;
@@ -172,6 +180,35 @@ describeEngines([EMBEDDED_18], (engine, version) => {
     await cluster.must('destroy', '--yes');
     expect(describeLeftovers(await cluster.leftovers())).toBe('');
   });
+
+  test.runIf(engine === 'citus' && address !== undefined)(
+    "ALTER NODE promotes a replica on another machine, given a superuser's keys (only with Citus)",
+    async () => {
+      const spread = await TestCluster.open();
+      onTestFinished(() => spread.destroy());
+      const { firstPort } = spread;
+      await spread.up(
+        shardedManifest({ version, firstPort })
+          .replaceAll('127.0.0.1', address!)
+          .replace('sharding: {', 'sharding: { engine: citus,')
+          .replace('{ d2:', `{ e2: { host: h2, role: replica, port: ${firstPort + 23} }, d2:`),
+      );
+      const at = await spread.uri();
+      await expect
+        .poll(() => runAt(at, 'alter node e2 with (promote)'), { timeout: 60_000 })
+        .toEqual([]);
+      const { groups } = await spread.status();
+      expect(groups.find(({ name }) => name === 'dn2')!.primary).toBe('e2');
+
+      const keys = { clientKey: Buffer.alloc(32), serverKey: Buffer.alloc(32) };
+      const login = { user: new URL(at).username, keys };
+      const back = memberRequest('dn2', login, { kind: 'switchover', to: 'd2' });
+      const feed = socketIn(feedFolder(spread.home, 'test', 'h1'));
+      await expect(requestOperation(feed, back, AbortSignal.timeout(60_000))).rejects.toThrow(
+        'must be superuser',
+      );
+    },
+  );
 
   test.runIf(engine === 'citus')(
     'DDL works on hosts with names, and so do `sql` and `psql` on a member (only with Citus)',

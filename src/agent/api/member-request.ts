@@ -3,9 +3,13 @@
  * `ALTER NODE`. The request comes from a router of this host, which has no rights of its own in the
  * cluster.
  */
+import { createHash, timingSafeEqual } from 'node:crypto';
 import { callFor } from '../../decide/cluster/member-operation.ts';
 import { routerAuthority, userCertificate } from '../../engine/node-certificate.ts';
 import { needsCoordinator, routedRules } from '../../engine/routed-rules.ts';
+import { SqlSession } from '../../engine/sql.ts';
+import { within } from '../../sharding/index.ts';
+import { parseVerifier, SCRAM_SHA_256 } from '../../wire/scram.ts';
 import { ownAccounts } from '../../model/adoption.ts';
 import { remoteTlsOf } from '../../engine/server-tls.ts';
 import type { GroupStatus } from '../../model/api.ts';
@@ -21,6 +25,19 @@ type Asked = Needs<'call' | 'log' | 'view' | 'members' | 'credentials'>;
 
 const LOGIN_MS = 5_000;
 const POLL_MS = 200;
+const VERIFIER_OF_SUPERUSER = `select rolpassword as verifier from pg_authid
+  where rolname = $1 and rolsuper and rolcanlogin and coalesce(rolvaliduntil > now(), true)
+    and starts_with(rolpassword, '${SCRAM_SHA_256}')`;
+
+const notSuperuser = (): PgorbitError =>
+  new PgorbitError('permission', 'must be superuser to change the members of a group');
+
+/** SCRAM stores the hash of the client's key. */
+const isKeyOf = (clientKey: string, verifier: string): boolean =>
+  timingSafeEqual(
+    createHash('sha256').update(clientKey, 'base64').digest(),
+    parseVerifier(verifier).storedKey,
+  );
 
 /** Carries out a MemberRequest, given as JSON, if its user is a superuser. */
 export async function carryOutRequest(
@@ -57,8 +74,8 @@ export async function carryOutRequest(
 }
 
 /**
- * Checks that the user is a superuser, by logging in to a server of the group with the user's SCRAM
- * keys. The primary is tried first, because the roles on a replica may be out of date.
+ * Checks that the user is a superuser, and that a server of the group knows the user's SCRAM keys.
+ * The primary is tried first, because the roles on a replica may be out of date.
  */
 async function requireSuperuser(
   { view, members, credentials }: Asked,
@@ -76,8 +93,19 @@ async function requireSuperuser(
   let last: unknown = null;
   for (const { name: member, address, port } of servers)
     try {
+      const host = members.socketDirOf(name, member) ?? address;
+      // Over TLS, a node of Citus admits a user by the nodes' certificate alone, which would prove nothing.
+      if (group.usesCitus) {
+        const { agent } = ownAccounts(view.secrets!);
+        const login = { host, port, ...agent, remoteTls, connectTimeoutMs: LOGIN_MS };
+        const [found] = await within(new SqlSession({ ...login, database: 'postgres' }), (sql) =>
+          sql.query<{ verifier: string }>(VERIFIER_OF_SUPERUSER, [user]),
+        );
+        if (found !== undefined && isKeyOf(clientKey, found.verifier)) return;
+        throw notSuperuser();
+      }
       const connection = await ClientConnection.connect({
-        host: members.socketDirOf(name, member) ?? address,
+        host,
         port,
         user,
         keys: {
@@ -101,7 +129,7 @@ async function requireSuperuser(
       });
       connection.destroy();
       if (connection.parameters.get('is_superuser') === 'on') return;
-      throw new PgorbitError('permission', 'must be superuser to change the members of a group');
+      throw notSuperuser();
     } catch (error) {
       if (error instanceof UpstreamError || (error as PgorbitError).code === 'permission')
         throw error;
