@@ -31,3 +31,4 @@ export { finishTransactions, forgetOutcomes, preparedOn } from './commit/recover
 export { DatanodeSetUp } from './compat.ts';
 export { logAllSequences } from './execute/unlogged-sequences.ts';
 export { onAll } from './nodes.ts';
+export { SET_UP_CITUS_NODE } from './citus/catalog.sql.ts';

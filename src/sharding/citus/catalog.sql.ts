@@ -1,13 +1,17 @@
 /** Postgres-XC's catalogs as views of Citus's, and the functions that coordinators call on the gtm. */
 import { markAsBuiltIn } from '../catalog/catalog.sql.ts';
 import { READING_FUNCTIONS } from '../catalog/definitions.sql.ts';
+import { GATE, SET_UP_GATE } from '../commit/gate.ts';
+
+/** For each database of each node. Requires a superuser. */
+export const SET_UP_CITUS_NODE = `
+set local allow_system_table_mods = on;${SET_UP_GATE}${markAsBuiltIn([GATE])}`;
 
 /**
  * Creates these objects in a database that has Citus installed. Requires a superuser. Citus does
  * not use pg_dist_node.noderack, so pgorbit stores the name of the node's group there.
  */
-export const SET_UP_CITUS_CATALOG = `
-set local allow_system_table_mods = on;
+export const SET_UP_CITUS_CATALOG = `${SET_UP_CITUS_NODE}
 
 create or replace view pg_catalog.pgxc_class as
   select logicalrelid::oid as pcrelid,

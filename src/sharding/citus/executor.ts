@@ -12,6 +12,7 @@ import { commandComplete } from '../../wire/backend.ts';
 import { UpstreamError } from '../../wire/client.ts';
 import { ClientError } from '../../wire/server.ts';
 import { ALL_DEFINITIONS, CHANGED_DEFINITIONS } from '../catalog/extent.ts';
+import { passingGate } from '../commit/gate.ts';
 import { takesSnapshot } from '../commit/snapshot.ts';
 import { keysOf, type Effects } from '../plan/analysis.ts';
 import { LOGIN_TRIGGER } from '../plan/inspect.ts';
@@ -37,13 +38,16 @@ import { refuseSecondNode } from './serializable.ts';
 import { Snapshots, type Locking } from './snapshot.ts';
 import { SqlText } from '../plan/sql-text.ts';
 import { tryParse } from '../plan/tree.ts';
-import {
-  refuseSettingsOnShards,
-  refuseWrongAnswers,
-  refuseWrongDefinition,
-} from './wrong-answers.ts';
+import { refuseSettingsOnShards, refuseWrongAnswers, type Definition } from './wrong-answers.ts';
+import { refuseWrongDefinitions } from './wrong-definitions.ts';
 import { hasLostNode, outcomeUnknown, translate } from './errors.ts';
-import { hasSettingsToPassOn, liftLimits, passOnSettings, SHAPING_VALUES } from './settings.ts';
+import {
+  hasSettingsToPassOn,
+  liftLimits,
+  passOnSettings,
+  PROPAGATE,
+  SHAPING_VALUES,
+} from './settings.ts';
 
 export function citusEngine(options: GateOptions): Engine {
   const gate = new Gate(options);
@@ -75,6 +79,11 @@ const DEFINES_ROWS = /^(?:alter table|create (?:unique )?index)\b|^(?:create|alt
 /** Only a warning tells that somebody has canceled a commit's wait for the replicas. */
 const HEAR_WARNINGS = 'set local client_min_messages = warning;';
 const USE_TWO_PHASES = `${HEAR_WARNINGS} select pg_catalog.pgxc_use_two_phases();`;
+/** Deferred triggers may read and wait, so they come first. The datanodes need none of the gate's settings. */
+const BEFORE_GATE = `set constraints all immediate; ${PROPAGATE} = none;`;
+const DEFINES = /^(?:create|alter|drop|grant|revoke|comment|reassign|security|import)$/;
+/** DDL with one of these words may be unable to run in a transaction block. */
+const NEEDS_NO_BLOCK = /^(?:concurrently|database|tablespace|system|subscription|extension)$/;
 const STAYS_ON_GTM = /^\s*create\s+(?:unlogged\s+)?table\s(?!\s*if\s|[^]*\bpartition\s+of\b)/i;
 const NOT_DISTRIBUTED = {
   message: 'the table is not distributed, so its rows are stored on the gtm',
@@ -90,6 +99,7 @@ class CitusExecutor extends Executor {
   #passedOn: SessionState | null = null;
   /** Where the open transaction has first written: the gtm, or a datanode and a key. */
   #writer: string | null = null;
+  #hasWritten = false;
   /** Whether the open transaction has executed TRUNCATE, and has declared a cursor on several shards. */
   #truncates = false;
   #hasCursor = false;
@@ -118,6 +128,11 @@ class CitusExecutor extends Executor {
     transaction.finish = async () => {
       if (transaction.isSerializable && transaction.snapshotMap !== null)
         await refuseSecondNode(context, gate, this.#truncates);
+      if (this.#hasWritten && transaction.hasMarks && transaction.has(GTM)) {
+        const { backend } = await transaction.reach(GTM);
+        // For a rollback to a savepoint, Citus would send each datanode a cancel request, which takes milliseconds.
+        transaction.beforeCommit += BEFORE_GATE + (await passingGate(backend, true));
+      }
     };
     // On a datanode, Citus executes prepared statements faster without generic plans.
     transaction.connections.datanodeDefaults = { plan_cache_mode: 'force_custom_plan' };
@@ -200,7 +215,7 @@ class CitusExecutor extends Executor {
     const isNew = !transaction.has(GTM);
     if (isNew) {
       this.#passedOn = this.#writer = null;
-      this.#truncates = this.#hasCursor = this.#isEarly = false;
+      this.#hasWritten = this.#truncates = this.#hasCursor = this.#isEarly = false;
       this.#held = [];
     }
     if (locking !== null) {
@@ -219,6 +234,7 @@ class CitusExecutor extends Executor {
   /** Gives the open transaction its snapshots and its settings on the datanodes, if it needs them. */
   override async prepareTransaction(writesOnGtm: boolean): Promise<void> {
     const { transaction } = this.context;
+    this.#hasWritten ||= writesOnGtm;
     if (transaction.status !== 'T') return;
     const isDue = writesOnGtm && transaction.awaitsSnapshot && this.#wantsSnapshots;
     await this.#join(isDue || this.#isToBeRaised ? {} : null);
@@ -287,12 +303,15 @@ class CitusExecutor extends Executor {
         (isGuarded && transaction.isIsolatedByDefault && key === null && !isLocal);
       // Readers can only hold back a write of several keys if it commits in two phases.
       const writesAnywhere = writes && key === null;
-      return await (owner !== null &&
-      !isIsolated &&
-      !writesAnywhere &&
-      this.#mayGoDirectly(statement)
+      const isDirect =
+        owner !== null && !isIsolated && !writesAnywhere && this.#mayGoDirectly(statement);
+      if (writes && transaction.hasMarks)
+        return await (isDirect
+          ? this.#throughGate(owner, request, statement)
+          : this.#aloneOnGtm(request, statement, 'gated', isIsolated));
+      return await (isDirect
         ? this.#onDatanode(owner, request, statement)
-        : this.#aloneOnGtm(request, statement, writesAnywhere, isIsolated));
+        : this.#aloneOnGtm(request, statement, writesAnywhere ? 'anywhere' : null, isIsolated));
     } catch (error) {
       // Outside a transaction block, the datanode may have committed before it was lost.
       const isUnknown = writes && error instanceof UpstreamError && hasLostNode(error.error);
@@ -424,6 +443,7 @@ class CitusExecutor extends Executor {
    */
   #noteWrite(place: string | null): void {
     const { transaction } = this.context;
+    this.#hasWritten = true;
     this.#writer ??= place;
     if (place === null || place !== this.#writer) transaction.beforeCommit = USE_TWO_PHASES;
     else if (place === GTM) transaction.beforeCommit ||= HEAR_WARNINGS;
@@ -452,43 +472,89 @@ class CitusExecutor extends Executor {
         isOldMap(error) || (error instanceof UpstreamError && ONLY_ON_GTM.test(error.state));
       const rest = isRefused ? this.answer.rest(request) : null;
       if (rest === null) throw error;
-      return this.#aloneOnGtm(rest, statement, false, false);
+      const { transaction } = this.context;
+      if (transaction.status === 'I') return this.#aloneOnGtm(rest, statement, null, false);
+      await transaction.restart();
+      transaction.beforeCommit = '';
+      return this.execute(rest, statement);
     }
   }
 
-  /** Executes an autocommit statement on the gtm, in a transaction block if it needs one. */
-  #aloneOnGtm(
+  /** Writes directly on a datanode, and passes its gate of marks. Without one, the gtm's has to serve. */
+  async #throughGate(node: string, request: Request, statement: Statement): Promise<Buffer> {
+    const { transaction } = this.context;
+    const passing = await passingGate((await transaction.reach(node)).backend);
+    if (passing === '') return this.#aloneOnGtm(request, statement, 'gated', false);
+    return this.#inBlock(() => {
+      transaction.beforeCommit = passing;
+      return this.#onDatanode(node, request, statement);
+    });
+  }
+
+  #inBlock(work: () => Promise<Buffer>): Promise<Buffer> {
+    let end: Buffer | undefined;
+    return this.context.transaction
+      .within(async () => (end = await work()))
+      .catch(this.#failAfter(() => end));
+  }
+
+  /**
+   * Executes an autocommit statement on the gtm, in a transaction block if it needs one.
+   * @param writes whether it may write on several nodes, or writes at all while there are marks
+   */
+  async #aloneOnGtm(
     request: Request,
     statement: Statement,
-    writesAnywhere: boolean,
+    writes: 'anywhere' | 'gated' | null,
     isIsolated: boolean,
   ): Promise<Buffer> {
     const { transaction } = this.context;
     const needsBlock =
-      writesAnywhere ||
+      writes !== null ||
       isIsolated ||
       this.view.readsConsistently === true ||
       hasSettingsToPassOn(transaction.state);
     const { tables } = this.view.analyst;
     if (RUNS_CODE.test(firstWord(request)))
       refuseOwnCommits(request.text, tables, transaction.isSerializable);
-    if (!needsBlock || !usesRows(request, statement, tables))
-      return this.#onGtm(request, statement);
-    let end: Buffer | undefined;
-    return transaction
-      .within(async () => {
+    if (needsBlock && usesRows(request, statement, tables))
+      return this.#inBlock(async () => {
         if (isIsolated) await this.#join({ within: lockingFor(request) });
-        return (end = await this.execute(request, statement));
-      })
-      .catch(this.#failAfter(() => end));
+        return this.execute(request, statement);
+      });
+    if (writes === 'gated') {
+      if (mayRunInBlock(request, statement))
+        return this.#inBlock(() => this.execute(request, statement));
+      // Nothing can precede its own commits, so it passes the gate once, for all of them.
+      const { backend } = await transaction.on(GTM);
+      await backend
+        .run(`begin; ${PROPAGATE} = none; ${await passingGate(backend)} rollback`)
+        .catch(async (error: unknown) => {
+          await backend.run('rollback').catch(() => backend.close());
+          throw error;
+        });
+    }
+    return this.#onGtm(request, statement);
   }
 
   async #onGtm(request: Request, statement: Statement): Promise<Buffer> {
+    const { text, sample } = request;
+    const definitions = refuseWrongAnswers(sample ?? text, statement, this.view.analyst);
+    if (definitions.length === 0) return this.#send(request, statement, definitions);
+    const checkAgain = await refuseWrongDefinitions(definitions, firstWord(request), this.context);
+    const end = await this.#send(request, statement, definitions);
+    await checkAgain().catch(this.#failAfter(() => end));
+    return end;
+  }
+
+  async #send(
+    request: Request,
+    statement: Statement,
+    definitions: readonly Definition[],
+  ): Promise<Buffer> {
     const { context, view } = this;
     const { text } = request;
     const { kind } = statement;
-    const definitions = refuseWrongAnswers(request.sample ?? text, statement, view.analyst);
-    for (const one of definitions) await refuseWrongDefinition(one.statement, definitions, context);
     if (kind === 'routed' && statement.pins.length > 0)
       refuseSettingsOnShards(request.sample ?? text, view.analyst);
     if (kind === 'routed') return this.forward(GTM, request, true);
@@ -558,6 +624,15 @@ const traitsIn = (text: string): Traits => traitsOf(text.length > PARSED_BYTES ?
 
 const placesRows = (text: string): boolean =>
   traitsIn(text).functions.some((name) => PLACES_ROWS.test(name));
+
+/** Whether a write that uses no distributed table can run in a transaction block. */
+function mayRunInBlock({ text }: Request, { kind }: Statement): boolean {
+  const words = new SqlText(text.slice(0, PARSED_BYTES)).tokens.map(({ word }) => word);
+  if (kind === 'cluster' || kind === 'maintain') return false;
+  return DEFINES.test(words[0]!)
+    ? !words.some((word) => NEEDS_NO_BLOCK.test(word))
+    : USES_ROWS.test(words[0]!) && !placesRows(text);
+}
 
 /** Whether a statement may use the rows of distributed tables, and can run in a transaction block. */
 function usesRows({ text }: Request, statement: Statement, tables: Tables): boolean {

@@ -434,6 +434,74 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
     expect(await failure(one.query('select f()'))).toBeUndefined();
   });
 
+  describe('a column with other values in each copy', () => {
+    const FILL = 'insert into empty values (1)';
+    const ADD = 'alter table empty add drawn float8 default random()';
+    const TIME = 'alter table empty add at timestamptz default now()';
+    const block = (...code: string[]): string => `do $$ begin ${code.join('; ')}; end $$`;
+    const TWO_PHASES = 'perform pgxc_use_two_phases()';
+    const columns = (): Promise<unknown> =>
+      gtm.value("select relnatts from pg_class where relname = 'empty'");
+    beforeEach(async () => {
+      await client.query('drop table if exists empty');
+      await client.query('create table empty (id int) distribute by replication');
+    });
+
+    it.each(
+      ways([
+        [block(FILL, ADD)],
+        [block(FILL, TIME)],
+        [block("execute format('insert into %I values (1)', 'empty')", ADD)],
+        [block(FILL, ADD, 'delete from empty where drawn < 0.99')],
+        [block(FILL, ADD, 'alter table empty rename to filled')],
+        [block(FILL, ADD, TWO_PHASES, 'commit')],
+        calling(`${FILL}; ${ADD}`),
+        ['begin', block(FILL, ADD)],
+        [stored(`${FILL}; ${ADD}`), 'prepare p as select f()'],
+        [stored(`${FILL}; ${ADD}`), 'begin', 'declare c cursor for select f()'],
+        [
+          block(
+            'create table fresh (id int)',
+            "perform create_reference_table('fresh')",
+            ...[FILL, ADD].map((sql) => sql.replace('empty', 'fresh')),
+          ),
+        ],
+      ]),
+    )('is refused: %s', async (_, way) => {
+      const one = await session(...way.slice(0, -1));
+      expect(await failure(one.query(way.at(-1)!))).toBe('0A000');
+      await one.query('rollback');
+      expect(await columns()).toBe('1');
+    });
+
+    it('is refused if the rows are committed while the statement waits', async () => {
+      const writer = await session('begin', FILL);
+      const added = failure((await session()).query(ADD));
+      await gtm.until('select count(*) from pg_locks where not granted', '1');
+      await writer.query('commit');
+      expect(await added).toBe('0A000');
+      expect(await columns()).toBe('1');
+    });
+
+    it('is refused if the snapshot lacks the rows', async () => {
+      const one = await session('begin isolation level repeatable read', 'select 1');
+      await client.query(FILL);
+      expect(await failure(one.query(TIME))).toBe('0A000');
+    });
+
+    it.each(
+      ways([
+        [FILL, 'delete from empty', TIME],
+        [block(ADD, 'insert into own values (1)')],
+        ['begin isolation level repeatable read', ADD, FILL, 'commit'],
+        [block(FILL, 'alter table empty add n int default 7')],
+      ]),
+    )('is added where no row gets such a value: %s', async (_, way) => {
+      await session(...way);
+      expect(await columns()).toBe('2');
+    });
+  });
+
   it('looks only into the triggers of the tables that a statement changes', async () => {
     const one = await session(
       'create table tags (id int)',

@@ -1,23 +1,17 @@
 /** Refuses statements to which Citus 13 and 14 are known to give wrong answers without an error. */
 import type {
   A_Expr,
-  ColumnDef,
   ColumnRef,
   FuncCall,
-  IndexElem,
   Node,
   RangeVar,
   ResTarget,
   SelectStmt,
 } from 'libpg-query';
-import { quoteLiteral } from '../../engine/quote.ts';
-import { fullName, isReplicated } from '../catalog/tables.ts';
+import { isReplicated } from '../catalog/tables.ts';
 import { valueOf, type Analysis } from '../plan/analysis.ts';
-import { computedColumns } from '../plan/definition-scope.ts';
-import { targetOf } from '../plan/plan.ts';
-import type { Context } from '../session/context.ts';
 import { functionsIn, inspect, type Scope } from '../plan/inspect.ts';
-import { GTM, notSupported } from '../nodes.ts';
+import { notSupported } from '../nodes.ts';
 import { isUncorrelated } from '../plan/once.ts';
 import { conjuncts, isKey, levelOf, pinsOf, sourceOf } from '../plan/pins.ts';
 import { SqlText } from '../plan/sql-text.ts';
@@ -45,7 +39,7 @@ const RUNS =
   /^(?:Select|Insert|Update|Delete|Merge|Copy|Explain|DeclareCursor|Prepare|CreateTableAs|Call|Do)Stmt$/;
 
 /** A statement that may change definitions, and the text that says how. */
-interface Definition {
+export interface Definition {
   text: string;
   statement: Node;
 }
@@ -330,53 +324,4 @@ function notNullIn(condition: Node): ColumnRef | null {
   return operand && 'ColumnRef' in operand && operand.ColumnRef.fields!.length > 1
     ? operand.ColumnRef
     : null;
-}
-
-/**
- * Refuses DDL after which a unique index would hold only within each shard, or the copies of a
- * replicated table would differ.
- * @param all the DDL that runs with it
- * @throws ClientError 0A000
- */
-export async function refuseWrongDefinition(
-  statement: Node,
-  all: readonly Definition[],
-  context: Context,
-): Promise<void> {
-  if (!('IndexStmt' in statement) && !('AlterTableStmt' in statement)) return;
-  const scope = context.analyst();
-  const table = targetOf(statement, scope);
-  if (table === null) return;
-  if ('IndexStmt' in statement && statement.IndexStmt.unique === true)
-    for (const one of statement.IndexStmt.indexParams ?? []) {
-      const { name, collation, opclass } = (one as { IndexElem: IndexElem }).IndexElem;
-      const isUsual =
-        /^(?:|C|POSIX|default)$/.test(lastName(collation)) &&
-        /^(?:|(?:int[248]|uuid|(?:text|varchar)(?:_pattern)?)_ops)$/.test(lastName(opclass));
-      if (name === table.distribution!.column && !isUsual)
-        throw notSupported(
-          `a unique index cannot have another collation or operator class for distribution column "${name}"`,
-          'Citus would enforce it only within each shard.',
-        );
-    }
-  if (!('AlterTableStmt' in statement) || !isReplicated(table)) return;
-  const keepsColumns = !all.some(({ text }) => /\b(?:drop|rename)\b/i.test(text));
-  for (const command of computedColumns(statement.AlterTableStmt)) {
-    const name = functionsIn(command, scope.tables).find(
-      (one) => !scope.tables.routines.isPortable(one),
-    );
-    if (name === undefined) continue;
-    const { backend: gtm } = await context.transaction.on(GTM);
-    const { colname = '' } = (command.def as { ColumnDef: ColumnDef }).ColumnDef;
-    // If the column exists, the command does nothing, or fails.
-    const column = `select from pg_catalog.pg_attribute where attname operator(pg_catalog.=) ${quoteLiteral(colname)}
-      and attrelid operator(pg_catalog.=) ${quoteLiteral(fullName(table))}::pg_catalog.regclass`;
-    if (keepsColumns && command.subtype === 'AT_AddColumn' && (await gtm.run(column)).length > 0)
-      continue;
-    if ((await gtm.run(`select from ${fullName(table)} limit 1`)).length > 0)
-      throw notSupported(
-        `Citus would call ${name} for each copy of replicated table "${table.name}"`,
-        'Add the column without a default, then set the default, and update the rows with constants.',
-      );
-  }
 }

@@ -18,16 +18,21 @@ do $$ begin
   end if;
 end $$;`;
 
-const PASS = `savepoint pgorbit_gate; set local lock_timeout = 0; set local statement_timeout = 0;
-lock pg_catalog.${GATE} in row exclusive mode; rollback to pgorbit_gate;`;
+const ENTER = `set local lock_timeout = 0; set local statement_timeout = 0;
+lock pg_catalog.${GATE} in row exclusive mode;`;
+const PASS = `savepoint pgorbit_gate; ${ENTER} rollback to pgorbit_gate;`;
 
 const withGate = new WeakSet<Backend>();
 
-/** Returns the statements that precede COMMIT. The node's agent may not have set the database up yet. */
-export async function passingGate(backend: Backend): Promise<string> {
-  if (withGate.has(backend)) return PASS;
+/**
+ * Returns the statements that precede COMMIT. The node's agent may not have set the database up yet.
+ * @param keepsLock whether the lock stays until the transaction ends, which needs no savepoint
+ */
+export async function passingGate(backend: Backend, keepsLock = false): Promise<string> {
+  const statements = keepsLock ? ENTER : PASS;
+  if (withGate.has(backend)) return statements;
   const [[found] = []] = await backend.run(`select pg_catalog.to_regclass('pg_catalog.${GATE}')`);
   if (found === null) return '';
   withGate.add(backend);
-  return PASS;
+  return statements;
 }

@@ -1,6 +1,6 @@
 /**
  * Finds a position in the WAL of each node, such that a restore to all of them has every transaction
- * on all its datanodes or on none, and with the default engine no commit without those before it.
+ * on all its datanodes or on none, and no commit without those before it.
  * docs/architecture/sharding.md has the argument.
  */
 import { MARK_AS_OWN } from '../../engine/own-transaction.ts';
@@ -45,7 +45,8 @@ const DECISIONS = `(select case when prosrc ~ 'pgxc_decision_lock' then 'pgxc_de
 const HOLDING = {
   gtm: [DECISIONS, relation(GATE)],
   datanode: [relation(GATE)],
-  citus: [relation('pg_dist_transaction')],
+  // A commit takes them in this order.
+  citus: [relation(GATE), relation('pg_dist_transaction')],
 };
 const LOGINS = `select datname::text as name, pg_stat_get_db_sessions(oid)::text as count from pg_database order by 1`;
 const IN_USE = `select distinct datname::text as name from pg_stat_activity

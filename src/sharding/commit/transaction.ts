@@ -144,7 +144,11 @@ export class Transaction {
     return this.#isCommitting;
   }
 
-  /** Whether a commit on a single node has to pass the gate of marks (gate.ts). */
+  get hasMarks(): boolean {
+    return this.#hasMarks();
+  }
+
+  /** Whether commit() passes the gate of marks (gate.ts). With Citus, the executor sees to that. */
   get isGated(): boolean {
     return this.#commits !== null && this.#hasMarks();
   }

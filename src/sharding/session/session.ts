@@ -464,7 +464,7 @@ export class Session implements ClientSession, Waiting {
     await this.#executor.prepareTransaction(true);
     const run = async (): Promise<Buffer> =>
       (await this.#transaction.on(GTM, true)).pass({ bytes: encode(call), dues: ['query'] });
-    const end = await (this.#transaction.isGated ? this.#transaction.within(run) : run());
+    const end = await (this.#transaction.hasMarks ? this.#transaction.within(run) : run());
     await this.#secure(end);
     return end;
   }

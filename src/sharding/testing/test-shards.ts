@@ -22,6 +22,7 @@ import { GTM } from '../nodes.ts';
 import { SET_UP_DATANODE } from '../catalog/datanode.sql.ts';
 import { citusSettingsFor, withCitus } from '../../engine/settings.ts';
 import type { ShardingSettings } from '../../model/spec.ts';
+import { SET_UP_CITUS_NODE } from '../citus/catalog.sql.ts';
 import { register } from '../citus/membership.ts';
 import { within, type Primary, type Shards } from '../catalog/servers.ts';
 import { requireCitus } from './find-citus.ts';
@@ -193,7 +194,8 @@ export class TestShards {
     const { gtm, datanodes, listed } = this.primaries;
     await run(GTM, this.#usesCitus ? SET_UP_GTM : SET_UP_CATALOG);
     if (this.#usesCitus) await register(database, gtm, datanodes, listed);
-    else for (const node of listed) await run(node, SET_UP_DATANODE);
+    for (const node of listed)
+      await run(node, this.#usesCitus ? SET_UP_CITUS_NODE : SET_UP_DATANODE);
   }
 
   get primaries(): Shards {

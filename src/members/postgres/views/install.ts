@@ -5,6 +5,7 @@ import type { Sql } from '../../../engine/sql.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import {
   SET_UP_CATALOG,
+  SET_UP_CITUS_NODE,
   SET_UP_GTM,
   SET_UP_NODES,
   DatanodeSetUp,
@@ -131,6 +132,7 @@ export async function installViews(
       await within(connect(name), async (sql) => {
         await install(sql, name);
         if (isDatanode) await datanode.run(sql, oid);
+        if (group.usesCitus) await sql.query(inBackground(SET_UP_CITUS_NODE));
         if (group.sharding && !group.usesCitus) await sql.query(inBackground(SET_UP_MOVES));
         if (group.sharding)
           await sql.query(
