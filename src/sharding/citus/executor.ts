@@ -640,8 +640,10 @@ function usesRows({ text }: Request, statement: Statement, tables: Tables): bool
   const isLocal = kind === 'gtm' && !runsCodeOnGtm(statement);
   const sql = new SqlText(text.slice(0, PARSED_BYTES));
   if (RUNS_CODE.test(sql.word(0))) return fitsInBlock(text, tables);
-  if (kind === 'define' && DEFINES_ROWS.test(sql.tokens.map(({ word }) => word).join(' ')))
-    return true;
+  const words = (): string => sql.tokens.map(({ word }) => word).join(' ');
+  if (kind === 'define' && DEFINES_ROWS.test(words())) return true;
+  // Citus runs much that the default engine refuses.
+  if (kind === 'refused' && /^alter table (?!.*\bconcurrently\b)/.test(words())) return true;
   if (sql.word(0) === 'create')
     return /^(?:\(|select|with|table|execute)$/.test(sql.word(sql.find(0, 'as') + 1));
   return (

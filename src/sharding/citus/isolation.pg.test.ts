@@ -493,6 +493,8 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
       ways([
         [FILL, 'delete from empty', TIME],
         [block(ADD, 'insert into own values (1)')],
+        ['alter table empty add n int default total()'],
+        calling(ADD),
         ['begin isolation level repeatable read', ADD, FILL, 'commit'],
         [block(FILL, 'alter table empty add n int default 7')],
       ]),
