@@ -1,13 +1,16 @@
 /**
  * Drills (trial promotions of a temporary copy of a standby) on volumes with and without clones,
- * and the cleanup after the standby's agent was killed.
+ * and the cleanup after the standby's agent was killed. The main site does not depend on that agent.
  */
 import { chown, mkdir, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { isPortFree } from '../src/common/checks/ports.ts';
+import type { StatusDocument } from '../src/model/api.ts';
 import { postgresOsUser } from '../src/system/os-user.ts';
 import { askMember } from './support/ask.ts';
 import { TestCluster } from './support/cluster.ts';
+import { targetsOf } from './support/connect.ts';
 import { whyNoImages } from './support/volume.ts';
 
 const WAIT = { timeout: 60_000, interval: 200 };
@@ -19,13 +22,15 @@ const DRIVERS = noImages === null ? ['btrfs', 'reflink'] : [];
 const manifest = ({ folder, firstPort }: TestCluster): string => `
 cluster: drill
 engine: { kind: postgres, version: 15 }
-hosts: { h1: 127.0.0.1, h2: 127.0.0.1 }
+hosts: { h1: 127.0.0.1, h2: 127.0.0.2 }
 ${DRIVERS.length === 0 ? '' : 'volumes:'}
 ${DRIVERS.map((name) => `  ${name}: { path: ${JSON.stringify(join(folder, name))}, driver: ${name}, size: 700MB }`).join('\n')}
 groups:
   main:
     storage: local
     settings: { shared_buffers: 32MB }
+    router: true
+    archive: { to: ${JSON.stringify(join(folder, 'archive'))} }
     members:
       n1: { host: h1, role: primary, port: ${firstPort} }
       s1: { host: h2, role: standby, port: ${firstPort + 1} }
@@ -98,5 +103,26 @@ describe('a drill', () => {
     expect(
       await cluster.must('drill', 's1', ...checks.flatMap((check) => ['-c', check])),
     ).toMatchObject({ passed: true });
+  });
+
+  test("leaves votes, routers and archiving to the main site, unless a standby's host is the third", async () => {
+    const duties = async () => {
+      const { agents, groups } = await cluster.must<StatusDocument>('status');
+      return {
+        votes: agents.flatMap(({ host, voter }) => (voter ? host : [])).sort(),
+        routers: groups[0]!.routers.map(({ host }) => host),
+        archiver: groups[0]!.archive?.host,
+      };
+    };
+    const alone = { votes: ['h1'], routers: ['h1'], archiver: 'h1' };
+    expect(await duties()).toEqual(alone);
+    await cluster.up(manifest(cluster).replace('h2: 127.0.0.2', '$&, h3: 127.0.0.3'));
+    expect(await duties()).toEqual({ ...alone, votes: ['h1', 'h2', 'h3'], routers: ['h1', 'h3'] });
+    const port = String(cluster.firstPort + 4);
+    await cluster.must('add', 'standby', '--name', 's2', '--host', 'h3', '--port', port);
+    expect(await duties()).toEqual(alone);
+    const { port: routerPort } = targetsOf(await cluster.uri('--endpoint', 'rw'))[0]!;
+    await expect.poll(() => isPortFree('127.0.0.3', routerPort), WAIT).toBe(true);
+    expect(await isPortFree('127.0.0.1', routerPort)).toBe(false);
   });
 });

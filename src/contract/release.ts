@@ -66,6 +66,8 @@ const FEATURES = {
   'strict-access': '0.7.0',
   /** A restore in place to `latest` is refused if another repository may have later commits. */
   'doubted-restores': '0.7.0',
+  /** The hosts of standbys get no vote, archiver or router by default. */
+  'standby-hosts': '0.7.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

@@ -206,6 +206,9 @@ function engineChanges(b: EngineSpec, a: EngineSpec, running: number | null): Ch
   ];
 }
 
+const useOf = ({ isForStandbys }: HostSpec): string =>
+  isForStandbys ? 'standbys only (no router unless named)' : 'general';
+
 function hostChanges(b: HostSpec, a: HostSpec): Change[] {
   const compare = fieldsOf('host', a.name);
   const instead = `add a host with another name, add members there, and remove this one; if its machine is lost, use \`pgorbit host replace ${a.name}\``;
@@ -225,6 +228,7 @@ function hostChanges(b: HostSpec, a: HostSpec): Change[] {
     ...compare('metrics_port', portText(b.metricsPort), portText(a.metricsPort ?? b.metricsPort)),
     ...compare('console_port', portText(b.consolePort), portText(a.consolePort)),
     ...compare('zone', b.zone ?? null, a.zone ?? null),
+    ...compare('use', useOf(b), useOf(a)),
   ];
 }
 

@@ -34,7 +34,7 @@ import { plainSchedule } from './schedule.ts';
 import { parseCompression, parseDuration, parseRatio, parseSize } from './units.ts';
 import { OBJECT_STORE, roleOf } from './words.ts';
 import { settingValue } from './spelling.ts';
-import { hostsOf } from './routers.ts';
+import { defaultCoordinators } from './routers.ts';
 import { withCitus } from '../engine/settings.ts';
 import { holdWorkers } from '../engine/extensions.ts';
 
@@ -440,12 +440,8 @@ function shardingOf(
 ): Pick<GroupSpec, 'sharding'> {
   if (gtm['sharding'] === undefined) return {};
   const value = mapping(gtm['sharding']);
-  // By default, a coordinator runs on each host that the `router` settings select.
   const routers = router(gtm['router'], '/') ?? ROUTER;
-  const byDefault = hostsOf(hosts, routers).map(({ name }, i) => [
-    `co${i + 1}`,
-    { host: name, port: routers.ports.rw },
-  ]);
+  const byDefault = defaultCoordinators(hosts, routers).map((one) => [one.name, one]);
   return {
     sharding: {
       engine: value['engine'] === 'citus' ? 'citus' : 'postgres',
@@ -455,6 +451,7 @@ function shardingOf(
         host: text(mapping(one)['host']) ?? onlyHost,
         port: number(mapping(one)['port']) ?? null,
       })),
+      ...(value['coordinators'] == null && { hasDefaultCoordinators: true }),
     },
   };
 }

@@ -82,7 +82,7 @@ const routerForm = '`true`, or a mapping such as `{ rw: 6432 }`';
 export const Router = shortOrMapping(z.boolean({ error: routerForm }), routerForm, {
   hosts: hostList
     .describe(
-      'The hosts that run a router. Default: every host, or the first one of those that share an address.',
+      'The hosts that run a router. Default: every host except those for standbys, or the first one of those that share an address.',
     )
     .optional(),
   rw: routerPort('The port for reading and writing.'),
@@ -124,7 +124,7 @@ const pgBouncerForm = '`true`, or a mapping such as `{ port: 6432 }`';
 export const PgBouncer = shortOrMapping(z.boolean({ error: pgBouncerForm }), pgBouncerForm, {
   hosts: hostList
     .describe(
-      'The hosts that run a PgBouncer. Default: every host, or the first one of those that share an address.',
+      'The hosts that run a PgBouncer. Default: every host except those for standbys, or the first one of those that share an address.',
     )
     .optional(),
   port: port('The port, which is the same on all hosts. Default: a free port.').optional(),

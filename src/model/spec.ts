@@ -64,6 +64,8 @@ const hostSpec = object({
   consolePort: optional(number),
   /** The hosts of a zone may fail together. Absent if the manifest names none. */
   zone: optional(text),
+  /** Set by decide/cluster/standby-hosts.ts, and by no key of the manifest. */
+  isForStandbys: optional(boolean),
 });
 export type HostSpec = TypeOf<typeof hostSpec>;
 
@@ -229,7 +231,7 @@ export type CertificateFiles = TypeOf<typeof certificateFiles>;
 
 /** The addresses at which routers accept a group's clients. */
 const routerSettings = object({
-  /** The hosts that run a router; null: one on each address that the cluster's hosts have. */
+  /** The hosts that run a router; null: one on each address, but none on the hosts for standbys. */
   hosts: nullable(texts),
   /** The ports, which are the same on all hosts; null: not chosen yet. */
   ports: routerPorts,
@@ -292,6 +294,8 @@ const shardingSettings = object({
   /** The ordered list of the groups that store the rows. */
   datanodes: texts,
   coordinators: map(coordinatorSpec),
+  /** Set if the manifest names no coordinators, so that they follow from the hosts. */
+  hasDefaultCoordinators: optional(boolean),
 });
 export type ShardingSettings = TypeOf<typeof shardingSettings>;
 

@@ -262,6 +262,7 @@ async function verify(attempt: Attempt): Promise<ChangeDocument | Waiting> {
   if (declared !== null) return declared;
   const late = lateVotes(
     status.agents.filter(({ host }) => Object.hasOwn(specOf(agent).hosts, host)),
+    specOf(agent).hosts,
   );
   late.push(...lateMembers(status.groups), ...unreadBackups(status));
   late.push(...pendingLogins(status));

@@ -486,6 +486,7 @@ export class Decider {
       leaderFor: this.leaderFor,
       silentBefore: this.#silentBefore,
       addresses,
+      standbyHosts: Object.keys(spec.hosts).filter((host) => spec.hosts[host]!.isForStandbys),
       usage: this.#options.usage(group.name),
       archives: archiversOf(record).map((_, index) => this.archive(group.name, index)),
       site: this.#options.site(group.name),

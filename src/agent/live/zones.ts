@@ -2,6 +2,7 @@
  * Whether a group would survive the loss of each zone now, and what to add if not. Pure. The risks
  * are those of outlook.ts, for all hosts that may fail together with the zone.
  */
+import { votesOfHosts } from '../../decide/cluster/control-hosts.ts';
 import type { Context } from '../../decide/group/context.ts';
 import { acknowledgementsOf } from '../../decide/group/quorum.ts';
 import { hasSeveralDisks, isWitness, voterSets } from '../../decide/group/witnesses.ts';
@@ -158,11 +159,13 @@ function remedyFor(risk: ZoneRisk, { context, around, zone, hosts, unzoned }: Lo
         : `add ${counted(lacking, 'voter')} to group ${spec.name} ${outside} (\`pgorbit add logger --host HOST\`): each zone must have fewer than half of them`;
     }
     case 'majority': {
-      const needed = Math.min(hosts.length, Math.floor(CONTROL_HOSTS / 2)) + 1;
-      const lacking = needed - (Object.keys(around.cluster.hosts).length - hosts.length);
-      return lacking <= 0
-        ? null
-        : `add ${counted(lacking, 'host')} ${outside} (\`pgorbit host add NAME ADDRESS --zone ZONE\`): each zone must have fewer than half of the control hosts`;
+      const all = around.cluster.hosts;
+      const others = Object.keys(all).filter((host) => !hosts.includes(host));
+      const needed = Math.min(votesOfHosts(all, hosts), Math.floor(CONTROL_HOSTS / 2)) + 1;
+      if (votesOfHosts(all, others) >= needed) return null;
+      // With a further host, no standby's host votes.
+      const lacking = needed - others.filter((host) => !all[host]!.isForStandbys).length;
+      return `add ${counted(lacking, 'host')} ${outside} (\`pgorbit host add NAME ADDRESS --zone ZONE\`): each zone must have fewer than half of the control hosts`;
     }
     case 'no-successor':
       return Object.values(spec.members).some(

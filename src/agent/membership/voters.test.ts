@@ -18,12 +18,19 @@ const step = (
     zones?: string;
     leader?: string;
     writing?: string[];
+    far?: string[];
   } = {},
 ): VoterStep => {
   const has = (list: string[] | undefined, host: string): boolean => list?.includes(host) === true;
   return nextVoterStep({
     conf,
     hosts,
+    declared: Object.fromEntries(
+      [...hosts, ...(patch.abandoned ?? [])].map((host) => [
+        host,
+        { isForStandbys: has(patch.far, host) },
+      ]),
+    ),
     joined: patch.joined ?? all,
     abandoned: patch.abandoned ?? [],
     inUse: new Set(patch.inUse),
@@ -124,6 +131,52 @@ describe('a cluster with more hosts than control hosts', () => {
 
   it('keeps a silent control host if no learner is available to replace it', () => {
     expect(step(conf, hosts, { joined: hosts, lost: ['h2'], down: ['h6', 'h7'] })).toBeNull();
+  });
+});
+
+describe("a standby's host", () => {
+  const far = ['s1', 's2'];
+  /** The hosts have joined, are ready to vote, and are separated by spaces. */
+  const next = (voting: string, learning = '', patch: Parameters<typeof step>[2] = {}): string => {
+    const [voters, learners] = [voting.split(' '), learning.split(' ').filter(Boolean)];
+    const hosts = [...voters, ...learners];
+    const found = step({ voters, learners }, hosts, { joined: hosts, ready: hosts, far, ...patch });
+    return found === null ? '' : `${found.do} ${found.host}`;
+  };
+
+  it('gets a vote only as the third', () => {
+    expect(next('h1', 's1 s2')).toBe('');
+    expect(next('h1 h2', 's1 s2')).toBe('promote s1');
+    expect(next('h1 h2 s1', 's2')).toBe('');
+    expect(next('h1 h2 h3', 's1 s2')).toBe('');
+    expect(next('h1 h2 h3 h4', 's1')).toBe('');
+  });
+
+  it('does not get the vote of a host that is late, silent or being replaced', () => {
+    expect(next('h1', 's1 h2', { down: ['h2'] })).toBe('');
+    expect(next('h1 h2', 's1 h3', { down: ['h3'] })).toBe('');
+    expect(next('h1 h2', 's1', { abandoned: ['h3'] })).toBe('');
+    expect(next('h1 h2 h3 h4 h5', 's1', { lost: ['h2'] })).toBe('');
+  });
+
+  it('gives up a vote that is not the third, after its successor has one', () => {
+    expect(next('h1 s1')).toBe('demote s1');
+    expect(next('h1 h2 s1', 'h3', { down: ['h3'] })).toBe('');
+    expect(next('h1 h2 s1', 'h3')).toBe('promote h3');
+    expect(next('h1 h2 s1 h3')).toBe('demote s1');
+    expect(next('h1 h2 s1 h3', '', { leader: 's1' })).toBe('remove s1');
+    expect(next('h1 h2 s1 s2', '', { down: ['s2'] })).toBe('demote s2');
+  });
+
+  it('keeps its vote while the others that answer are no majority', () => {
+    expect(next('h1 h2 h3 h4 s1', '', { down: ['h1', 'h2'] })).toBe('');
+  });
+
+  it("hands the third vote to another standby's host if it is silent for long", () => {
+    expect(next('h1 h2 s1', 's2', { down: ['s1'] })).toBe('');
+    expect(next('h1 h2 s1', '', { lost: ['s1'] })).toBe('');
+    expect(next('h1 h2 s1', 's2', { lost: ['s1'] })).toBe('remove s1');
+    expect(next('h1 h2', 's1 s2', { lost: ['s1'] })).toBe('promote s2');
   });
 });
 

@@ -2,7 +2,8 @@
  * Chooses the control hosts, whose agents vote in the consensus: up to CONTROL_HOSTS hosts of the
  * manifest. All other hosts are learners: they have the cluster's state, but no part in decisions. If
  * a control host is removed from the manifest, or silent for long, another host takes its place.
- * Where hosts name zones, the votes are spread over them (decide/cluster/control-hosts.ts).
+ * The votes are spread over the zones, and a standby's host has one only if it is the third
+ * (decide/cluster/control-hosts.ts).
  */
 import { lacksKey } from '../compat.ts';
 import type { Decider } from '../leading/decider.ts';
@@ -12,9 +13,12 @@ import type { Enrolment } from './enrolment.ts';
 import type { RaftStore } from '../../consensus/raft-store.ts';
 import type { Conf } from '../../consensus/core/types.ts';
 import {
+  eligibleHosts,
   hasSurplusVote,
+  needlessVoters,
   nextControlHosts,
   votesNear,
+  type Hosts,
   type ZoneOf,
 } from '../../decide/cluster/control-hosts.ts';
 import { CONTROL_HOSTS } from '../../model/agents.ts';
@@ -31,6 +35,8 @@ export interface VoterFacts {
   conf: Conf;
   /** The hosts of the manifest, without those in `abandoned`. */
   hosts: readonly string[];
+  /** All hosts of the manifest. */
+  declared: Hosts;
   /** The hosts whose agents have announced their address. */
   joined: readonly string[];
   /** The hosts whose machine was declared lost. */
@@ -57,7 +63,7 @@ export interface VoterFacts {
  * than a majority of the voters answering. Pure.
  */
 export function nextVoterStep(facts: VoterFacts): VoterStep {
-  const { conf, hosts, joined, abandoned, inUse, chosen, ready, heard, lost } = facts;
+  const { conf, hosts, declared, joined, abandoned, inUse, chosen, ready, heard, lost } = facts;
   const present = [...conf.voters, ...conf.learners];
   // A host that still has members needs the state until it has removed them.
   const needsState = (host: string): boolean => inUse.has(host) && !abandoned.includes(host);
@@ -67,7 +73,8 @@ export function nextVoterStep(facts: VoterFacts): VoterStep {
   if (added !== undefined) return { do: 'add', host: added };
 
   const staying = conf.voters.filter((host) => hosts.includes(host));
-  const spare = hosts.filter((host) => conf.learners.includes(host) && heard(host));
+  const learning = hosts.filter((host) => conf.learners.includes(host) && heard(host));
+  const spare = eligibleHosts(declared, staying, learning);
   // A sixth vote enlarges the majority, which silent voters could then prevent.
   const mayAdd = staying.length < CONTROL_HOSTS || conf.voters.every(heard);
   const wanted = mayAdd ? nextControlHosts(staying, spare, facts.zoneOf) : [];
@@ -85,14 +92,28 @@ export function nextVoterStep(facts: VoterFacts): VoterStep {
       !hosts.includes(host) && (!needsState(host) || (conf.voters.includes(host) && !heard(host))),
   );
   // A lost voter is removed here, and a later step adds it again as a learner.
-  const replaceable =
-    staying.length >= CONTROL_HOSTS && spare.length > 0 ? staying.filter(lost) : [];
+  const replaceable = staying.filter(lost).filter((host) => {
+    const rest = staying.filter((voter) => voter !== host);
+    // A spare host has no vote either because all are given away, or because it is for standbys.
+    const isFull = staying.length >= CONTROL_HOSTS || declared[host]?.isForStandbys === true;
+    return isFull && eligibleHosts(declared, rest, learning).length > 0;
+  });
   const isDispensable = (host: string): boolean => {
     const rest = conf.voters.filter((voter) => voter !== host);
     return rest.length === conf.voters.length || 2 * rest.filter(heard).length > rest.length;
   };
   const removed = [...beingRemoved, ...replaceable].find(isDispensable);
   if (removed !== undefined) return { do: 'remove', host: removed };
+  const needless = needlessVoters(declared, staying)
+    .toSorted(
+      (a, b) =>
+        Number(heard(a)) - Number(heard(b)) ||
+        Number(a === facts.leader) - Number(b === facts.leader),
+    )
+    .find(isDispensable);
+  // An agent that has removed itself can't go on, so its successor adds it again.
+  if (needless !== undefined)
+    return { do: needless === facts.leader ? 'remove' : 'demote', host: needless };
   const surplus = surplusVoter(staying, facts);
   if (surplus !== undefined && isDispensable(surplus)) return { do: 'demote', host: surplus };
   const gone = joined.find(
@@ -134,6 +155,7 @@ export async function settleVoters(settling: Settling): Promise<void> {
   const { hosts } = view.cluster.document.spec;
   const step = nextVoterStep({
     abandoned,
+    declared: hosts,
     conf: store.members(),
     hosts: Object.keys(hosts).filter((host) => !abandoned.includes(host)),
     joined: Object.keys(agents).filter(

@@ -3,7 +3,8 @@
  * given host.
  */
 import type { ClusterDocument, StatusDocument } from '../../model/api.ts';
-import { CONTROL_HOSTS, type AgentAddress } from '../../model/agents.ts';
+import { votesOfHosts, type Hosts } from '../../decide/cluster/control-hosts.ts';
+import type { AgentAddress } from '../../model/agents.ts';
 import type { Identity } from '../identity/ca.ts';
 import { readIdentity } from '../identity/files.ts';
 import { runningAgent } from '../process/launch.ts';
@@ -13,7 +14,13 @@ import { RpcClient, type CallOptions } from '../rpc/client.ts';
 import { type ErrorCode, PgorbitError, hasCode } from '../../system/errors.ts';
 import { adminDir, agentDir } from '../../system/home.ts';
 import type { SecretsDocument } from '../../model/spec.ts';
-import { listAgents, listClusters, readCluster, refuseForeignClusters } from './admin.ts';
+import {
+  listAgents,
+  listClusters,
+  readApplied,
+  readCluster,
+  refuseForeignClusters,
+} from './admin.ts';
 import { withReleases } from '../compat.ts';
 import { actorOf, type Control } from '../control.ts';
 import type { CallName, Calls } from '../api/calls.ts';
@@ -240,13 +247,32 @@ export const notSetUp = (cluster: string): PgorbitError =>
  * useless. Agents on other machines are assumed to be running.
  */
 export async function isLeaderless(home: string, file: ClusterFile): Promise<boolean> {
-  const here = (await runningHosts(home, file)).length;
-  const elsewhere = file.remote.length;
-  // The cluster file does not say which hosts vote, but their number can be derived from it.
-  const total = Math.min(file.agents.length + elsewhere, CONTROL_HOSTS);
+  const { running, awake, total } = await countVotes(home, file);
   // If an agent of this machine runs, half of the agents may be enough: in a cluster of two, that
   // agent may be the only voter so far.
-  return here === 0 ? elsewhere * 2 <= total : (here + elsewhere) * 2 < total;
+  return running === 0 ? awake * 2 <= total : awake * 2 < total;
+}
+
+/** The hosts of the manifest that this machine has seen last. */
+export const appliedHosts = async (home: string, cluster: string): Promise<Hosts> =>
+  (await readApplied(home, cluster).catch(() => null))?.spec?.hosts ?? {};
+
+/**
+ * The cluster file does not say which hosts vote, but their number can be derived. `running` has the
+ * votes of the agents that run here, and `awake` also those of other machines.
+ */
+export async function countVotes(
+  home: string,
+  file: ClusterFile,
+): Promise<Record<'running' | 'awake' | 'total', number>> {
+  const hosts = await appliedHosts(home, file.cluster);
+  const running = await runningHosts(home, file);
+  const remote = file.remote.map(({ host }) => host);
+  return {
+    running: votesOfHosts(hosts, running),
+    awake: votesOfHosts(hosts, [...running, ...remote]),
+    total: votesOfHosts(hosts, [...file.agents.map(({ host }) => host), ...remote]),
+  };
 }
 
 /** Returns the hosts of this machine whose agent is running. */

@@ -14,7 +14,7 @@ import { runningAgent } from '../process/launch.ts';
 import { RpcClient } from '../rpc/client.ts';
 import type { Calls } from '../api/calls.ts';
 import type { AgentConfig, ClusterFile } from '../../contract/home.ts';
-import { CONTROL_HOSTS } from '../../model/agents.ts';
+import { isSureOfVote } from '../../decide/cluster/control-hosts.ts';
 import { bookFolder, followBook } from '../../system/addresses.ts';
 import { exists } from '../../system/durable.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
@@ -117,7 +117,7 @@ export async function useOwnRights(control: Machine, cluster: string): Promise<v
         !isDue ||
         // Waiting is of no use if the agent's answer has no such field.
         authority === undefined ||
-        (document !== null && Object.keys(document.spec.hosts).length > CONTROL_HOSTS) ||
+        (document !== null && !isSureOfVote(document.spec.hosts, config.host)) ||
         (authority !== null && seal.canRead(authority.key)),
     );
     if (here?.document == null || here.authority == null || !seal.canRead(here.authority.key))

@@ -16,7 +16,6 @@ import { agentDir, clusterDir } from '../../system/home.ts';
 import { withLock } from '../change/lock.ts';
 import { dismiss } from '../hosts/remote-hosts.ts';
 import { ownFolders, placeIn } from '../../common/storage.ts';
-import { CONTROL_HOSTS } from '../../model/agents.ts';
 import { volumesOf } from '../../contract/volumes.ts';
 import type { ClusterFile } from '../../contract/home.ts';
 import { refuseOnFormerHost } from './whole-cluster.ts';
@@ -29,7 +28,7 @@ import { readMarker } from '../../volume/marker.ts';
 import { runningAgent, stopAgent } from '../../common/process/launch.ts';
 import { endStarting } from '../../common/process/starting.ts';
 import { readApplied, readCluster } from '../../common/client/admin.ts';
-import { Cluster, clusterName, runningHosts } from '../../common/client/cluster.ts';
+import { Cluster, clusterName, countVotes } from '../../common/client/cluster.ts';
 import { type Control, Deadline } from '../../common/control.ts';
 import { names } from '../../common/client/files.ts';
 import { askOwnAgent, ownAgents } from '../../common/client/joined.ts';
@@ -133,12 +132,10 @@ async function ownMark(control: Control, cluster: string): Promise<Mark> {
  * @returns false if no majority of the agents has confirmed it
  */
 async function markStopped(control: Control, cluster: Cluster): Promise<boolean> {
-  const { agents, remote } = cluster.file;
-  const running = await runningHosts(control.home, cluster.file);
   // Without a majority of the agents no replica can be promoted anyway. Agents on other machines
   // are assumed to be running.
-  const voters = Math.min(agents.length + remote.length, CONTROL_HOSTS);
-  if ((running.length + remote.length) * 2 <= voters) return false;
+  const { awake, total } = await countVotes(control.home, cluster.file);
+  if (awake * 2 <= total) return false;
   try {
     const { revision, document } = await cluster.call('GET /v1/cluster', {});
     if (document !== null && !document.stopped)

@@ -16,7 +16,7 @@ import { CONTROL_HOSTS } from '../../model/agents.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { hasCode } from '../../system/errors.ts';
 import { readApplied } from '../../common/client/admin.ts';
-import { type Cluster, isLeaderless } from '../../common/client/cluster.ts';
+import { appliedHosts, type Cluster, isLeaderless } from '../../common/client/cluster.ts';
 import type { Control } from '../../common/control.ts';
 import { placeIn } from '../../common/storage.ts';
 import type { ClusterFile } from '../../contract/home.ts';
@@ -32,6 +32,7 @@ import { readKeptLockOut } from '../../common/process/lock-out-file.ts';
 import { judged } from '../../decide/health/reasons.ts';
 import { askOwnAgent, ownAgents } from '../../common/client/joined.ts';
 import type { Calls } from '../../common/api/calls.ts';
+import { firstVoters } from '../../decide/cluster/control-hosts.ts';
 import { mayLackMajority, nextStepWithoutLeader } from '../../decide/cluster/no-majority.ts';
 import { sleep } from '../../system/lifecycle.ts';
 
@@ -94,7 +95,16 @@ async function awaitMinority(control: Control, cluster: Cluster): Promise<Status
     const agents = await readAgents(control, cluster);
     signal.throwIfAborted();
     const answering = agents.filter(({ pid }) => pid !== null);
-    if (!mayLackMajority(agents.length - answering.length, agents.length)) continue;
+    const silent = agents.filter(({ pid }) => pid === null).map(({ host }) => host);
+    const hosts = await appliedHosts(control.home, cluster.name);
+    if (
+      !mayLackMajority(
+        hosts,
+        silent,
+        agents.map(({ host }) => host),
+      )
+    )
+      continue;
     // The silent hosts may have no vote, or be cut off only from this machine.
     const [local, isLed] = await Promise.all([
       describe(control, cluster, agents),
@@ -151,9 +161,11 @@ export const readLocalStatus = async (
 
 async function readAgents({ home, signal }: Control, cluster: Cluster): Promise<AgentStatus[]> {
   const { file } = cluster;
-  // In a small cluster all hosts vote. Otherwise assume that the founding hosts are still voters.
-  const allVote = file.agents.length + cluster.remote.length <= CONTROL_HOSTS;
-  const isVoter = (host: string): boolean => allVote || file.founders.includes(host);
+  // In a small cluster all hosts vote that may. Otherwise assume that the founders still do.
+  const all = [...file.agents, ...cluster.remote].map(({ host }) => host);
+  const isSmall = all.length <= CONTROL_HOSTS;
+  const voters = isSmall ? firstVoters(await appliedHosts(home, file.cluster), all) : file.founders;
+  const isVoter = (host: string): boolean => voters.includes(host);
   const agents = await Promise.all(
     file.agents.map(async (agent): Promise<AgentStatus> => {
       const running = await runningAgent(agentDir(home, file.cluster, agent.host));

@@ -2,7 +2,8 @@
  * Determines which hosts of a manifest are on this machine, and which agents and volumes they need.
  * Pure.
  */
-import { CONTROL_HOSTS, type AgentAddress } from '../../model/agents.ts';
+import { firstVoters } from '../../decide/cluster/control-hosts.ts';
+import type { AgentAddress } from '../../model/agents.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { ClusterSpec } from '../../model/spec.ts';
 import type { ClusterFile } from '../../contract/home.ts';
@@ -43,7 +44,10 @@ export function planAgents(
   // there is no state to lose, so the founders can still change.
   const founders =
     file === null || before === null
-      ? wanted.map((agent) => agent.host).slice(0, CONTROL_HOSTS)
+      ? firstVoters(
+          after.hosts,
+          wanted.map((agent) => agent.host),
+        )
       : file.founders;
   return { agents: [...wanted, ...beingRemoved], founders };
 }

@@ -5,6 +5,7 @@
 import type { ClusterSpec } from '../../model/spec.ts';
 import type { Change } from '../../manifest/diff.ts';
 import { compareSpecs, keepChoices } from '../../decide/cluster/compare.ts';
+import { withStandbyHosts } from '../../decide/cluster/standby-hosts.ts';
 import type { Manifest } from '../change/manifest.ts';
 import { type Present, specInForce } from '../change/present.ts';
 import { planAgents, remoteHosts } from './agents.ts';
@@ -53,7 +54,7 @@ export function planChange({ present, manifest, invited, isOwn }: PlanInput): Pl
   // The ports of the agents can still change as long as no manifest is in force.
   const spec =
     before === null
-      ? manifest.spec
+      ? withStandbyHosts(null, manifest.spec)
       : keepChoices(before, keepPoolModes(before, manifest.spec, manifest.text), agents, status);
   planAgents(file, before, spec, remote);
   // While no agent answers, the text in force is not known.

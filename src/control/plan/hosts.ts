@@ -14,6 +14,8 @@ export interface HostRow {
   zone?: string;
   state: 'leader' | 'follower' | 'unreachable' | 'not joined';
   voter: boolean;
+  /** Set if the host is there for standbys, and so votes only as the third. */
+  forStandbys?: true;
   recovering?: true;
   members: string[];
   /** The state of the unused token of a host that has not joined; null if there is none. */
@@ -44,6 +46,7 @@ export function hostRows(
       ...(zone !== undefined && { zone }),
       state: agent?.state ?? (joined ? 'unreachable' : 'not joined'),
       voter: agent?.voter ?? false,
+      ...(spec.hosts[host.name]?.isForStandbys && { forStandbys: true }),
       ...(agent?.recovering && { recovering: true }),
       members: membersOn(spec, status, host.name),
       token:

@@ -192,12 +192,16 @@ export async function checkDetachment(
   if (status === null) {
     const left = inheritance(spec, group);
     const more = left.length === 0 ? '' : `; add --take-over to keep ${left.join(', ')}`;
+    const login =
+      (await readCluster(home, spec.cluster)) === null
+        ? '; if it runs, let this machine manage it first: `pgorbit host admin-token` on a control host, and `pgorbit login` here'
+        : '';
     if (!force)
       throw new PgorbitError(
         'unsafe',
         `cluster ${spec.cluster} does not answer: it may be running although it is unreachable, and ${missingIn({ group, member })} would be lost`,
         {
-          hint: `if ${spec.cluster} is lost: pgorbit promote ${member.name} --as ${name} --force${more}`,
+          hint: `if ${spec.cluster} is lost: pgorbit promote ${member.name} --as ${name} --force${more}${login}`,
         },
       );
     return;

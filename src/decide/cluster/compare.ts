@@ -12,6 +12,7 @@ import { primaryOf } from './names.ts';
 import { refuseTrustingRules } from './pgbouncer.ts';
 import { keepPorts } from './ports.ts';
 import { refuseReplicationShortage } from './replication-limits.ts';
+import { withStandbyHosts } from './standby-hosts.ts';
 import { requireKnownKeys } from './compat.ts';
 import { requireRelease } from '../../contract/release.ts';
 import { refuseReserved } from '../../manifest/names.ts';
@@ -94,11 +95,11 @@ export const scheduleWarnings = (spec: ClusterSpec): string[] =>
 
 /** Adds the defaults that only a new cluster gets. */
 export const asNewCluster = (spec: ClusterSpec): ClusterSpec =>
-  tightened(fitConnections(null, withCronInWorkers(null, spec)));
+  tightened(fitConnections(null, withCronInWorkers(null, withStandbyHosts(null, spec))));
 
 /**
  * Returns `wanted` with what was chosen earlier and the manifest leaves open: the ports, the
- * major version, and how strictly access is controlled.
+ * major version, the hosts for standbys, and how strictly access is controlled.
  */
 export const keepChoices = (
   before: ClusterSpec,
@@ -112,7 +113,14 @@ export const keepChoices = (
     before,
     withoutEarlyQuorum(
       before,
-      keepPorts(before, fitConnections(before, withCronInWorkers(before, wanted)), agents),
+      keepPorts(
+        before,
+        fitConnections(
+          before,
+          withCronInWorkers(before, withStandbyHosts(before, wanted, status?.agents)),
+        ),
+        agents,
+      ),
       status?.agents ?? [],
     ),
     status && runningMajor(status),

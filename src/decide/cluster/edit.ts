@@ -100,7 +100,7 @@ export function editCluster(edit: ClusterEdit, current: Current): Edited & { tex
     };
   }
   if (edit.kind === 'add') {
-    const host = edit.host ?? nextHost(spec, group);
+    const host = edit.host ?? nextHost(spec, group, [], edit.role);
     if (spec.hosts[host] === undefined)
       throw new PgorbitError(
         'no-such-host',

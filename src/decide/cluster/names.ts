@@ -19,12 +19,13 @@ export function nextName(spec: ClusterSpec, taken: readonly string[] = []): stri
 
 /**
  * The host with the fewest members of the group, then the fewest members overall, then the first in
- * the manifest. A storage host without members comes last.
+ * the manifest. A storage host without members comes late, and a host for standbys last.
  */
 export function nextHost(
   spec: ClusterSpec,
   group: GroupSpec,
   added: readonly string[] = [],
+  role: Role = 'replica',
 ): string {
   const everywhere = [
     ...Object.values(spec.groups).flatMap((other) =>
@@ -40,12 +41,14 @@ export function nextHost(
     .map((name, order) => ({
       name,
       order,
+      isFar: Number(role !== 'standby' && spec.hosts[name]!.isForStandbys === true),
       onlyStores: Number(storageHosts.has(name) && !everywhere.includes(name)),
       here: count(here, name),
       everywhere: count(everywhere, name),
     }))
     .sort(
       (a, b) =>
+        a.isFar - b.isFar ||
         a.onlyStores - b.onlyStores ||
         a.here - b.here ||
         a.everywhere - b.everywhere ||

@@ -1,11 +1,14 @@
 /** What a person can do when no agent leads. Pure. */
-import { CONTROL_HOSTS } from '../../model/agents.ts';
 import type { ClusterSpec, GroupSpec, MemberSpec } from '../../model/spec.ts';
 import { traitsOf } from '../../model/storage.ts';
+import { votesOfHosts, type Hosts } from './control-hosts.ts';
 
 /** Whether so many hosts are silent that the others may be unable to elect a leading agent. */
-export const mayLackMajority = (silent: number, hosts: number): boolean =>
-  silent * 2 >= Math.min(hosts, CONTROL_HOSTS);
+export const mayLackMajority = (
+  hosts: Hosts,
+  silent: readonly string[],
+  all: readonly string[],
+): boolean => votesOfHosts(hosts, silent) * 2 >= votesOfHosts(hosts, all);
 
 /** The members that can become a cluster of their own when the majority is lost. */
 export const copiesOf = (group: GroupSpec): MemberSpec[] =>
@@ -33,7 +36,13 @@ export function nextStepWithoutLeader(
     steps.push(
       `${silent.join(', ')} ${silent.length === 1 ? 'does' : 'do'} not answer: mend the network, or start the machine and its agent there, and the cluster goes on by itself once it has a majority`,
     );
-  if (mayLackMajority(silent.length, hosts.length))
+  if (
+    mayLackMajority(
+      spec.hosts,
+      silent,
+      hosts.map(({ host }) => host),
+    )
+  )
     steps.push(
       `only if ${silent.length === 1 ? 'it is' : 'they are'} lost for good, ${rescueOf(spec, group, hosts)}`,
     );

@@ -3,7 +3,7 @@ import type { ArchiveRecord } from '../../model/record.ts';
 import type { ArchiveReport } from '../../model/report.ts';
 import type { ArchiveSettings } from '../../model/spec.ts';
 import { memberRecord, memberSpec, reportOn, Scene } from './testing/build.ts';
-import { HOST_LOST_MS, UNUSABLE_MS } from './archive.ts';
+import { HOST_LOST_MS, RETRY_MS, UNUSABLE_MS } from './archive.ts';
 import { ARCHIVE_SLOT, isArchiveSlot } from '../../model/backups.ts';
 import { archiversOf } from '../../contract/repositories.ts';
 
@@ -55,6 +55,52 @@ function pass(s: Scene, ms: number): ArchiveRecord {
   for (let left = ms; left > 0; left -= 1000) s.decide(Math.min(1000, left));
   return s.record!.archive!;
 }
+
+describe("a standby's host", () => {
+  /** By its name, `far` would come first. */
+  function withStandby(patch: Partial<ArchiveSettings> = {}): Scene {
+    const s = scene(patch);
+    s.spec.members['s1'] = memberSpec('s1', { host: 'far', role: 'standby' });
+    s.record!.members['s1'] = memberRecord('s1', { host: 'far', role: 'standby' });
+    s.report('s1', { host: 'far' });
+    s.standbyHosts = ['far'];
+    return s;
+  }
+  /** The present host can't use the repository, until another one gets its turn. */
+  function fail(s: Scene): string | null {
+    const { host, epoch, attempts } = s.record!.archive!;
+    const error = { code: 'permission', message: 'denied', hint: 'allow it' } as const;
+    s.archives = [said({ host: host!, epoch, state: 'stopped', error })];
+    return s.wait(UNUSABLE_MS * 2 ** attempts).archive!.host;
+  }
+
+  it("archives only while no other host answers, not even the primary's", () => {
+    const s = withStandby({ hosts: ['far', 'h2'] });
+    expect(archiveOf(s).host).toBe('h2');
+    s.quiet('n2');
+    expect(pass(s, HOST_LOST_MS + 1000).host).toBe('far');
+    s.report('n2', { host: 'h2' });
+    expect(pass(s, 5000).host).toBe('far');
+    expect(pass(s, 7000)).toMatchObject({ host: 'h2', epoch: 3 });
+    expect(archiveOf(withStandby({ hosts: ['far', 'h1'] })).host).toBe('h1');
+  });
+
+  it('has its turn after all others have failed, and lets them try again much later', () => {
+    const s = withStandby();
+    expect(archiveOf(s).host).toBe('h2');
+    expect([fail(s), fail(s), fail(s)]).toEqual(['h3', 'h1', 'far']);
+    s.archives = [said({ host: 'far', epoch: 4 })];
+    expect(s.wait(RETRY_MS - 1000).archive!.host).toBe('far');
+    expect(archiveOf(s, 1000)).toMatchObject({ host: 'h2', attempts: 0 });
+  });
+
+  it('is passed over while a host that comes earlier has not tried', () => {
+    const s = withStandby({ hosts: ['h1'] });
+    expect(archiveOf(s).host).toBe('h1');
+    s.spec.archive = settings();
+    expect([fail(s), fail(s), fail(s)]).toEqual(['h2', 'h3', 'far']);
+  });
+});
 
 describe('the archiving host', () => {
   it('is not chosen if the manifest does not configure archiving', () => {

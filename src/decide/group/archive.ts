@@ -24,8 +24,13 @@ export const UNUSABLE_MS = 10_000;
 const FIRST_MS = 10_000;
 /** How long a source may be unhealthy before another one is used. */
 const LOST_MS = 5_000;
-/** How long a source that has recovered must be healthy before it is used again. */
+/** How long a source or a host that has recovered must be healthy before it is used again. */
 const BACK_MS = 10_000;
+/**
+ * How long a standby's host archives before hosts that could not use the repository try again.
+ * Nothing is archived while they fail.
+ */
+export const RETRY_MS = 3_600_000;
 
 /**
  * Errors that may affect one host only, such as a missing mount, key, library or permission. An archiver
@@ -98,7 +103,9 @@ function assigned(
   const begun = !moved && (before.begun || report?.lsn != null);
   const sources = chooseSources(context, wanted, before, report);
   const stays = before !== null && !moved && choice.host === before.host;
-  const kept = report?.state === 'streaming' ? 0 : (before?.attempts ?? 0);
+  // On a standby's host, the attempts tell that the main site could not use the repository.
+  const isSettled = report?.state === 'streaming' && !isFar(context, choice.host);
+  const kept = isSettled ? 0 : (before?.attempts ?? 0);
   const isRestorable = report?.lsn != null && report.backups?.restorableFrom != null;
   const { successions, needsBackup } = moved ? {} : before;
   return {
@@ -145,7 +152,7 @@ function reported(
 
 /**
  * The current host continues to archive unless it is lost, may not archive any more, or can't use
- * the repository. Null while no host can be assigned.
+ * the repository. A standby's host is the last resort, and hands back when it can. Null while no host can be assigned.
  */
 function chooseHost(
   context: Context,
@@ -161,12 +168,19 @@ function chooseHost(
     report?.error != null &&
     (HERE_ALONE.has(report.error.code) || report.state === 'stopped');
   const hinderedFor = context.heldFor(`archive-unusable:${present}:${wanted.to}`, hindered);
+  const attempts = before?.attempts ?? 0;
+  const home = alive.find((host) => !isFar(context, host));
+  const mayReturn = present !== null && isFar(context, present) && home !== undefined;
+  const awayFor = context.heldFor(`archive-away:${wanted.to}`, mayReturn);
+  // A move would end the backup that runs.
+  const isDue = awayFor >= (attempts > 0 ? RETRY_MS : BACK_MS) && report?.backups?.running == null;
+  if (mayReturn && isDue) return { host: home, unusable: false };
   if (present !== null && hosts.includes(present)) {
-    const unusable =
-      hindered && hinderedFor >= UNUSABLE_MS * 2 ** Math.min(before?.attempts ?? 0, 5);
+    const unusable = hindered && hinderedFor >= UNUSABLE_MS * 2 ** Math.min(attempts, 5);
     if (!unusable && silence(context, present) < HOST_LOST_MS)
       return { host: present, unusable: false };
-    const next = after(hosts, present).find((host) => alive.includes(host));
+    const others = after(hosts, present).filter((host) => alive.includes(host));
+    const next = successor(context, others, unusable ? attempts : 0);
     return next === undefined ? { host: present, unusable: false } : { host: next, unusable };
   }
   // A new group has only its primary. Wait briefly for other members, whose hosts are preferred.
@@ -180,6 +194,19 @@ function chooseHost(
   return first === undefined || early ? null : { host: first, unusable: false };
 }
 
+const isFar = ({ input }: Context, host: string): boolean =>
+  input.standbyHosts?.includes(host) === true;
+
+/**
+ * A standby's host has its turn once each of the others has failed. After that, all take turns.
+ * @param failed how many hosts could not use the repository before the present one
+ */
+function successor(context: Context, others: string[], failed: number): string | undefined {
+  const near = others.filter((host) => !isFar(context, host));
+  if (failed < near.length) return near[0];
+  return (failed === near.length ? others.find((host) => isFar(context, host)) : null) ?? others[0];
+}
+
 /** The hosts after `present`, then those before it. */
 const after = (hosts: string[], present: string): string[] => [
   ...hosts.slice(hosts.indexOf(present) + 1),
@@ -187,8 +214,8 @@ const after = (hosts: string[], present: string): string[] => [
 ];
 
 /**
- * The hosts that may archive, by name. The primary's host comes last: it is the busiest, and the
- * archive is needed most when it is lost.
+ * The hosts that may archive, by name. The primary's host comes late: it is the busiest, and the
+ * archive is needed most when it is lost. Only the hosts of standbys come after it.
  */
 function inOrder(context: Context, wanted: ArchiveSettings): string[] {
   const { record } = context;
@@ -197,7 +224,8 @@ function inOrder(context: Context, wanted: ArchiveSettings): string[] {
     .filter((host) => wanted.hosts === null || wanted.hosts.includes(host))
     .sort();
   const primary = record.members[record.primary ?? '']?.host;
-  return [...hosts.filter((host) => host !== primary), ...hosts.filter((host) => host === primary)];
+  const rank = (host: string): number => (isFar(context, host) ? 2 : Number(host === primary));
+  return hosts.toSorted((a, b) => rank(a) - rank(b));
 }
 
 /** How long the host's agent has been silent, in milliseconds. */

@@ -51,6 +51,8 @@ export interface DecisionInput {
   timers: Timers;
   /** The address of each host in the spec. */
   addresses: Readonly<Record<string, string>>;
+  /** The hosts that are there for standbys. */
+  standbyHosts?: readonly string[];
   /**
    * How long this agent has been the leader, in milliseconds. A lease that a previous leader
    * granted may still be valid until this time exceeds the lease's duration.

@@ -182,6 +182,7 @@ export class Scene {
   }
 
   stopping: string[] = [];
+  standbyHosts: string[] = [];
 
   input(): DecisionInput {
     const followersOf = (upstream: string | null) =>
@@ -210,6 +211,7 @@ export class Scene {
       now: this.now,
       timers: this.timers,
       leaderFor: this.now - this.#ledSince,
+      standbyHosts: this.standbyHosts,
       addresses: { h1: '127.0.0.1' },
       usage: this.usage ?? usageWith(this.shares, this.record),
       archives: this.archives,
