@@ -2,9 +2,10 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import type { Client } from 'pg';
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { TestPostgres } from '../wal/testing/postgres.ts';
-import { failure, TestRouter, value } from './testing/test-router.ts';
+import { forgetStoredCode } from './sql/stored-code.ts';
+import { TestRouter, value } from './testing/test-router.ts';
 import { quickPassword, serverForRouter } from './testing/test-server.ts';
 
 const BOB = { user: 'bob', password: 'bob' };
@@ -17,7 +18,6 @@ beforeAll(async () => {
   const admin = await server.connect();
   await admin.query(`create role bob login ${quickPassword('bob')};
     create table t (i serial); grant all on t, t_i_seq to ann;
-    create view shown as select current_setting('app.new', true); grant select on shown to ann;
     create function forget() returns void language plpgsql as 'begin reset all; end'`);
   await admin.end();
 });
@@ -132,18 +132,56 @@ describe('code that is replaced before the router has seen it', () => {
     expect(await value(one, setting('app.tenant'))).toBe('a');
   });
 
-  it.each([
-    setting('app.new'),
-    'show app.new',
-    "select current_setting('app.' || 'new', true)",
-    'table shown',
-  ])('ends its session at `%s`, if the router could not know that name', async (read) => {
-    const [one, two] = await afterRunning("set app.new = 'a'", ['select f()']);
-    expect(await value(two, setting('app.new'))).toBe(null);
-    await one.query("set app.other = 'b'");
-    expect(await value(one, setting('app.other'))).toBe('b');
-    expect(await failure(one.query(read))).toBe('57P01');
+  it('keeps a session in its process if the former code has computed a name', async () => {
+    await start(1);
+    await define("perform set_config('app.' || 'computed', 'a', false)");
+    const one = await router.connect();
+    const yields = (): Promise<boolean> =>
+      router.servers.backends.find(({ user }) => user)!.user!.yieldBackend();
+    await one.query('select f()');
+    expect(await yields()).toBe(false);
+    await one.query('discard all');
+    forgetStoredCode();
+    await one.query('begin; select f()');
+    await define('null');
+    await one.query('commit');
+    expect(await yields()).toBe(false);
+    expect(await value(one, "select current_setting('app.' || 'computed')")).toBe('a');
   });
+});
+
+it('ends no session after a migration', async () => {
+  const ctx = (more: string): string => `create or replace function ctx(k text) returns text
+    language sql stable as $$ select current_setting('app.' || k, true) ${more} $$`;
+  const admin = await server.connect();
+  onTestFinished(() => admin.end());
+  await admin.query(`${ctx('')};
+    create table docs (id serial, tenant text); insert into docs (tenant) values ('a'), ('b');
+    alter table docs enable row level security; create policy p on docs using (tenant = ctx('tenant'));
+    grant select on docs to ann`);
+  await start(1);
+  const clients = { a: await router.connect(), b: await router.connect() };
+  for (const ddl of [
+    'select',
+    'create index on docs (tenant)',
+    'alter table docs add n int default 0',
+    'create schema other; create table other.docs (id serial)',
+    ctx("|| ''"),
+  ]) {
+    await admin.query(ddl);
+    for (const tenant of ['a', 'b', 'a'] as const) {
+      const client = clients[tenant];
+      await client.query('begin');
+      await client.query("select set_config('app.tenant', $1, true)", [tenant]);
+      expect(await value(client, 'select tenant from docs')).toBe(tenant);
+      await client.query('commit');
+    }
+  }
+  const { rows } = await clients.a.query(
+    "select current_setting($1) as memory, current_setting('app.is_admin', true) as admin",
+    ['work_mem'],
+  );
+  expect(rows).toEqual([{ memory: '4MB', admin: null }]);
 });
 
 it('superusers get connections while listeners keep all others', async () => {

@@ -31,7 +31,7 @@ import type { Meter } from './meter.ts';
 import { nameAt, part } from './requests.ts';
 import { Route } from './route.ts';
 import { FATAL_CODES, stateLost, BackendLease, type LeaseHolder } from './backend-lease.ts';
-import { LOGIN_TRIGGERS, namesAnything, type Traits } from '../sql/traits.ts';
+import { LOGIN_TRIGGERS, type Traits } from '../sql/traits.ts';
 
 const HEAD = 5;
 const [SYNC, FLUSH] = [message('S'), message('H')];
@@ -49,13 +49,6 @@ const REDEFINED: FatalError = {
   hint: 'Discard its rows, connect again, and repeat it.',
 };
 
-const SETTING_LOST: FatalError = {
-  code: TERMINATED.code,
-  message: 'terminating connection because a setting that the statement reads may have been lost',
-  detail: 'Code that this session ran was replaced before the router had seen what it sets.',
-  hint: 'Connect again, and repeat the transaction.',
-};
-
 const STOPPED: ServerError = {
   severity: 'ERROR',
   code: CANCELED.code,
@@ -71,8 +64,6 @@ type TaskResult =
   | { kind: 'none' }
   /** The router has executed a cluster statement. */
   | { kind: 'answer'; bytes: Buffer }
-  /** The statement's code has been looked up. */
-  | { kind: 'looked-up' }
   /** The statement goes to the server as it is. */
   | { kind: 'allowed' }
   /** It must not run on the replica that has its transaction. */
@@ -502,9 +493,7 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
       this.#forCluster(type, bytes, at, end) ??
       (traits?.signals == null ? null : this.#signal(type, bytes, at, end, traits)) ??
       this.#place(type, bytes, at, end) ??
-      (traits === undefined
-        ? null
-        : (this.#requireSettings(traits, backend!) ?? this.#guard(type, traits, backend!)));
+      (traits === undefined ? null : this.#guard(type, traits, backend!));
     if (decision !== null) return decision;
     if (backend !== null && this.#route.isSplitReplica(backend)) {
       if (traits !== undefined) this.#assume(traits, backend);
@@ -573,23 +562,6 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     return this.#dispatch.prepared.ownOf(nameAt(bytes, at + HEAD, end)) === undefined;
   }
 
-  /** Ends the session before it reads a setting that it may have lost. */
-  #requireSettings(traits: Traits, backend: Backend): Decision | null {
-    const { tracker } = this.#lease;
-    if (!tracker.mayLackSettings) return null;
-    const effects = backend.code.lastEffectsOf(traits);
-    if (tracker.lacks(traits, effects ?? traits)) {
-      this.end(SETTING_LOST);
-      return 'drop';
-    }
-    const mayWait = this.#result.kind === 'none' && this.#attempt === null;
-    if (!mayWait || !namesAnything(traits) || backend.code.effectsOf(traits) !== undefined)
-      return null;
-    return this.#wait(() =>
-      this.#route.lookBeside(backend, traits).then(() => ({ kind: 'looked-up' })),
-    );
-  }
-
   /** Refuses a statement that a replica would run, with another effect than the primary. */
   #guard(type: string, traits: Traits, backend: Backend): Decision | null {
     if (!this.#route.isSplitReplica(backend)) return null;
@@ -597,9 +569,7 @@ export class Session implements ClientSession, LeaseHolder, Reader, Observer {
     if (this.conversation.status === 'E' && traits.steps[0] === 'work') return null;
     const { kind } = this.#result;
     const forbids =
-      kind === 'none' || kind === 'looked-up'
-        ? this.#route.forbids(traits, backend, this.#attempt)
-        : kind !== 'allowed';
+      kind === 'none' ? this.#route.forbids(traits, backend, this.#attempt) : kind !== 'allowed';
     if (forbids instanceof Promise)
       return this.#wait(async () => ({ kind: (await forbids) ? 'refused' : 'allowed' }));
     if (!forbids) return null;

@@ -19,7 +19,6 @@ import { forgetReadOnly } from '../sql/read-only.ts';
 import {
   forgetStoredCode,
   StoredCode,
-  type Change,
   type Check,
   type Run,
   type Effects,
@@ -138,11 +137,6 @@ export class StateTracker {
   /** Whether the current transaction may have created or changed stored code. */
   #defines = false;
   readonly #customSettings = new Set<string>();
-  /**
-   * Whether replaced code may have set custom settings that are not in #customSettings, and whether
-   * the session has left their process since.
-   */
-  #unnamed: 'none' | 'here' | 'left' = 'none';
   #redefines = false;
   /** The stored code as the session's transactions see it. */
   #ownCode: StoredCode | null = null;
@@ -203,19 +197,6 @@ export class StateTracker {
     const { settings, tie } = this.#state;
     const hasRole = this.#customSettings.has('role') || 'role' in settings;
     return hasRole || this.#hasChanged || tie === 'SET SESSION AUTHORIZATION';
-  }
-
-  /** Whether lacks() can be true. */
-  get mayLackSettings(): boolean {
-    return this.#unnamed === 'left';
-  }
-
-  /** Whether a statement with these findings reads a setting that the session may have lost. */
-  lacks(...all: Findings[]): boolean {
-    const isKnown = (name: string): boolean =>
-      this.#customSettings.has(name) ||
-      all.some(({ customSettings }) => customSettings.includes(name));
-    return this.mayLackSettings && !all.every(({ readsSettings }) => readsSettings.every(isKnown));
   }
 
   get traces(): symbol | null {
@@ -409,7 +390,6 @@ export class StateTracker {
   clean(backend: Backend): Promise<void> | null {
     backend.served = (backend.served ?? this.#id) === this.#id ? this.#id : 'several';
     this.needsNewProcess = false;
-    if (this.#unnamed === 'here') this.#unnamed = 'left';
     const isForeign = backend.traces !== null && backend.traces !== this.#traces;
     const reset = isForeign ? removeTraces(backend) : null;
     this.#readsSince = backend.traces === null ? performance.now() : -Infinity;
@@ -501,7 +481,7 @@ export class StateTracker {
         const { noted, since = asOf } = this.#unchecked.get(traits) ?? {};
         if (!isDeepStrictEqual(effects, noted)) this.#noteEffects(effects);
         if (this.#trusted !== null && namesAnything(traits))
-          this.#noteUnseen(backend, backend.code.changeSince(traits, since));
+          this.#noteUnseen(backend, traits, since);
         // The client has gone on meanwhile.
         if (this.#ranAt > asOf) this.#trust(traits, effects, asOf);
       }
@@ -518,7 +498,8 @@ export class StateTracker {
    * After a change, a statement may have run a version of its code that no lookup has seen. The next
    * read of the state therefore tries all custom settings that anybody has named.
    */
-  #noteUnseen(backend: Backend, change: Change): void {
+  #noteUnseen(backend: Backend, traits: Traits, since: number): void {
+    const change = backend.code.changeSince(traits, since);
     if (change === 'none') return;
     this.doubt();
     for (const name of backend.code.settings)
@@ -526,7 +507,7 @@ export class StateTracker {
     if (change === 'unknown') return;
     // That version may have left what no reset removes.
     backend.isSpent = true;
-    if (change === 'replaced' && this.#unnamed === 'none') this.#unnamed = 'here';
+    for (const findings of backend.code.versionsSince(traits, since)) this.#noteFindings(findings);
   }
 
   #noteEffects(effects: Effects): void {

@@ -8,7 +8,7 @@ import { SOME_NAME, unfold, type Unfolded } from './dynamic-sql.ts';
 export interface Findings {
   /** The settings that it changes and that `pg_settings` does not show: `role`, and `app.tenant`. */
   customSettings: readonly string[];
-  /** The custom settings that it reads. The empty name stands for one that is computed. */
+  /** The custom settings that it reads under a name which it spells out. */
   readsSettings: readonly string[];
   /** Whether it may change further custom settings, if only for the transaction. */
   hidesSettings: boolean;
@@ -52,7 +52,7 @@ const SET_CONFIG = new RegExp(
   'gi',
 );
 const READS_SETTING = new RegExp(
-  String.raw`\bcurrent_setting"?${GAP}\(${GAP}(?:'+([^'\\]{1,200})'+(?: ?: ?: ?\w+)?${GAP}[,)])?|\bshow (\w+ \. [\w .]{1,200}?) (?:;|into)`,
+  String.raw`\bcurrent_setting"?${GAP}\(${GAP}'+([^'\\]{1,200})'+(?: ?: ?: ?\w+)?${GAP}[,)]|\bshow (\w+ \. [\w .]{1,200}?) (?:;|into)`,
   'gi',
 );
 /** Where a statement begins in unfolded code. */
@@ -107,9 +107,7 @@ export function findingsIn({ text, isComplete }: Unfolded): Findings {
   return {
     customSettings: found.customSettings,
     readsSettings: customAmong(
-      text
-        .matchAll(READS_SETTING)
-        .map(([, name, shown]) => name ?? shown?.replaceAll(' ', '') ?? ''),
+      text.matchAll(READS_SETTING).map(([, name, shown]) => name ?? shown!.replaceAll(' ', '')),
     ),
     hidesSettings,
     tie,
@@ -154,7 +152,7 @@ export function settingsOf(names: Iterable<string>): Pick<Findings, 'customSetti
 
 /** For Findings.readsSettings. */
 export const customAmong = (names: Iterable<string>): string[] =>
-  [...new Set(names)].flatMap((name) => (/^$|\./.test(name) ? name.toLowerCase() : []));
+  [...new Set(names)].flatMap((name) => (name.includes('.') ? name.toLowerCase() : []));
 
 /** Whether the last of the arguments that begin at `from` is `true`. */
 function endsWithTrue(text: string, from: number): boolean {

@@ -64,19 +64,16 @@ interface Entry {
   lull: string | null;
 }
 
-/**
- * What may have happened to a statement's code. `unknown`: a name had not been looked up before.
- * `altered`: an object without code has changed.
- */
-export type Change = (typeof CHANGES)[number];
-const CHANGES = ['none', 'unknown', 'altered', 'replaced'] as const;
+/** What may have happened to a statement's objects. `unknown`: a name had not been looked up before. */
+type Change = 'none' | 'unknown' | 'changed';
 
 /** The latest stamp of a name, and performance.now() when a lookup first found it. */
 interface Sighting {
   stamp: string;
   at: number;
-  runsCode: boolean;
-  change: Change;
+  codes: readonly Code[];
+  /** The code that the name had with the stamp before, if that is known. */
+  former: readonly Code[] | undefined;
 }
 
 /** How long results are cached. Until then, only a Check notices DDL that bypasses this process. */
@@ -159,12 +156,23 @@ export class StoredCode {
    * has just returned for a Check.
    */
   changeSince(traits: Traits, since: number): Change {
-    let most = 0;
+    let change: Change = 'none';
     for (const name of this.#last.get(traits)?.names ?? []) {
-      const { at = Infinity, change = 'unknown' } = this.#sightings.get(name) ?? {};
-      if (at > since) most = Math.max(most, CHANGES.indexOf(change));
+      const { at = Infinity, former } = this.#sightings.get(name) ?? {};
+      if (at <= since) continue;
+      if (former !== undefined) return 'changed';
+      change = 'unknown';
     }
-    return CHANGES[most]!;
+    return change;
+  }
+
+  /** Like changeSince(), but returns the known code that the statement may have run, former and present. */
+  versionsSince(traits: Traits, since: number): Findings[] {
+    const [all] = reach(namesOf(traits), !traits.reads, (name) => {
+      const { at = 0, codes = [], former = [] } = this.#sightings.get(name) ?? {};
+      return at > since ? [...former, ...codes] : codes;
+    });
+    return all;
   }
 
   /** Whether Checks have shown that nothing was committed between two values of performance.now(). */
@@ -235,9 +243,7 @@ export class StoredCode {
     const former = this.#sightings.get(name);
     if (stamp === undefined || stamp === former?.stamp) return;
     if (this.#sightings.size >= MOST_SIGHTINGS) this.#sightings.clear();
-    const runsCode = codes.some((code) => code.runsCode);
-    const change = !former ? 'unknown' : runsCode || former.runsCode ? 'replaced' : 'altered';
-    this.#sightings.set(name, { stamp, at: performance.now(), runsCode, change });
+    this.#sightings.set(name, { stamp, at: performance.now(), codes, former: former?.codes });
   }
 
   /** Forgets everything if one name has changed, because a renamed object changes the text of others. */
@@ -267,16 +273,10 @@ export class StoredCode {
 
   /** Returns undefined if there are `missing` names, which it adds. */
   #derive(traits: Traits, missing: Set<string>): Effects | undefined {
-    const { relations, functions, operators, types, words, fields } = traits;
-    const names = [IMPLICIT, ...relations, ...functions, ...operators, ...types, ...words];
-    for (const name of fields) names.push(FIELD + name);
-    if (traits.isOpaque) names.push(ANY);
-    if (traits.defines) names.push(DDL);
-    const [all, reached] = this.#reach(
-      names.filter((name) => !name.includes('\ufffd')),
-      !traits.reads,
-      missing,
-    );
+    const [all, reached] = reach(namesOf(traits), !traits.reads, (name) => {
+      if (!this.#byName.has(name)) missing.add(name);
+      return this.#byName.get(name)?.codes ?? [];
+    });
     if (missing.size > 0) return undefined;
     const effects = {
       version: [...reached]
@@ -300,22 +300,33 @@ export class StoredCode {
         if (name.includes('.') && this.settings.size < MOST_SETTINGS) this.settings.add(name);
     return effects;
   }
+}
 
-  /** Returns the code and the names reachable from `first`. Adds uncached names to `missing`. */
-  #reach(first: readonly string[], writes: boolean, missing: Set<string>): [Code[], Set<string>] {
-    const reached: Code[] = [];
-    const names = new Set(first);
-    for (const name of names) {
-      if (!this.#byName.has(name)) missing.add(name);
-      for (const code of this.#byName.get(name)?.codes ?? []) {
-        if (code.onWrite && !writes) continue;
-        if (code.writes && !writes) return this.#reach(first, true, missing);
-        reached.push(code);
-        for (const further of code.names) names.add(further);
-      }
+function namesOf(traits: Traits): string[] {
+  const { relations, functions, operators, types, words, fields } = traits;
+  const names = [IMPLICIT, ...relations, ...functions, ...operators, ...types, ...words];
+  for (const name of fields) names.push(FIELD + name);
+  if (traits.isOpaque) names.push(ANY);
+  if (traits.defines) names.push(DDL);
+  return names.filter((name) => !name.includes('\ufffd'));
+}
+
+/** Returns the code and the names reachable from `first`. */
+function reach(
+  first: readonly string[],
+  writes: boolean,
+  codesOf: (name: string) => readonly Code[],
+): [Code[], Set<string>] {
+  const reached: Code[] = [];
+  const names = new Set(first);
+  for (const name of names)
+    for (const code of codesOf(name)) {
+      if (code.onWrite && !writes) continue;
+      if (code.writes && !writes) return reach(first, true, codesOf);
+      reached.push(code);
+      for (const further of code.names) names.add(further);
     }
-    return [reached, names];
-  }
+  return [reached, names];
 }
 
 /** SQL and PL/pgSQL cannot leave anything in a session without one of these words. */
