@@ -300,6 +300,11 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
     });
 
     const pinned = async (client: Client): Promise<void> => {
+      // Otherwise the primary may prune a catalog, and replay would wait for the transaction.
+      const holder = await primary.connect();
+      onTestFinished(() => holder.end());
+      await holder.query(`${BEGIN_READING}; select`);
+      await replayed();
       await expect
         .poll(async () => {
           await client.query('rollback');
@@ -327,17 +332,47 @@ describe.each(suiteVersions(18))('an endpoint with replicas of PostgreSQL %i', (
       },
     );
 
-    it('fails a cursor whose function is replaced', async () => {
-      const returning = (result: string): string =>
-        `create or replace function f() returns bool language plpgsql as 'begin return ${result}; end'`;
-      const client = await reader();
-      await directly(returning('false'));
+    it.each([LOCK, 'false'])(
+      'fails a cursor whose function has locked, and now returns %s',
+      async (last) => {
+        const returning = (result: string): string =>
+          `create or replace function f() returns bool language plpgsql as 'begin return ${result}; end'`;
+        const client = await reader();
+        await directly(returning('false'));
+        await pinned(client);
+        await client.query('declare c cursor for select f() from generate_series(1, 9)');
+        expect(await value(client, 'fetch c')).toBe(false);
+        await directly(returning(LOCK));
+        // A transaction hears of DDL when it takes a lock.
+        await client.query('table t');
+        const backend = routers[0]!.servers.backends.find(({ status }) => status === 'T')!;
+        backend.pause();
+        const fetching = failure(client.query('fetch c'));
+        await replica.until(locks, '1');
+        await directly(returning(last));
+        backend.resume();
+        expect(await fetching).toBe('40001');
+        await replica.until(locks, '0');
+      },
+    );
+
+    it('lets a cursor and a long read go on after a migration', async () => {
+      const long = `${read}, generate_series(1, 10000)`;
+      const client = await reader(read, 'table');
+      await directly('alter table redone rename to base; create view redone as table base');
       await pinned(client);
-      await client.query('declare c cursor for select f() from generate_series(1, 9)');
-      expect(await value(client, 'fetch c')).toBe(false);
-      await directly(returning(LOCK));
-      expect(await failure(client.query('fetch c'))).toBe('40001');
-      await replica.until(locks, '0');
+      await client.query(`declare c cursor for ${long}`);
+      expect(await value(client, 'fetch c')).toBe(onReplica());
+      await directly('create index on base (a)');
+      expect(await value(client, 'fetch c')).toBe(onReplica());
+      await client.query('commit');
+
+      // The answer becomes long only with the new view, so nothing is asked beforehand.
+      await settled(client, read);
+      await directly(
+        'create or replace view redone as select a from base, generate_series(1, 10000)',
+      );
+      expect((await client.query(read)).rows).toHaveLength(10_000);
     });
 
     it('repeats a read whose view was replaced and changed back', async () => {

@@ -12,7 +12,7 @@ import type { AcquireOptions, Need } from '../servers/servers.ts';
 import { snapshotIn } from '../servers/snapshots.ts';
 import { isLockTimeout, readStamps, RETRY_LOCKED_MS } from './stamps.ts';
 import type { StateTracker } from './state-tracker.ts';
-import { isNewlyRedefined } from '../sql/read-only.ts';
+import { isNewlyRedefined, suitReplica } from '../sql/read-only.ts';
 import type { Effects, Run, StoredCode } from '../sql/stored-code.ts';
 import { namesAnything, type Traits } from '../sql/traits.ts';
 import type { Step } from './transaction.ts';
@@ -189,21 +189,15 @@ export class Route {
   needsLook({ code, isReplica }: Backend): boolean {
     if (!isReplica || this.repeatable === null) return false;
     const { long } = this.#backends.readOnly;
-    return this.#statements.some(
-      (traits) =>
-        namesAnything(traits) && (code.effectsOf(traits) === undefined || long.has(traits)),
-    );
+    return this.#statements.filter(namesAnything).some((traits) => {
+      const effects = code.effectsOf(traits);
+      return effects === undefined || !suitReplica(effects) || long.has(traits);
+    });
   }
 
   /** Asks that. After a failure, confirms() has the request repeated. */
   look(backend: Backend): Promise<unknown> {
     return effectsNow(backend.code, this.#statements, this.#loanAt(backend)).catch(() => undefined);
-  }
-
-  /** Like look(), for a session whose own connection may be busy, or be taken meanwhile. */
-  lookBeside(backend: Backend, traits: Traits): Promise<unknown> {
-    const loan = this.#backends.borrow(backend);
-    return effectsNow(backend.code, [traits], loan).catch(() => undefined);
   }
 
   #loanAt(backend: Backend): Loan {
@@ -240,15 +234,17 @@ export class Route {
       const found = await (isPinned
         ? this.#effectsBeside(backend, statements, loan)
         : effectsNow(backend.code, statements, loan));
+      let mayHaveLocked = false;
       for (const [i, effects] of found.entries()) {
         const traits = statements[i]!;
         if (!isPinned && !(await readOnly.confirm(traits, effects, runOn(loan)))) return false;
         const before = assumed.get(traits);
-        // A new column or index is no reason to end a session.
-        const isPlain = mustWait && !effects.runsCode && before?.runsCode !== true;
-        if (effects.version !== before?.version && !isPlain) return false;
+        if (effects.version === before?.version) continue;
+        // Any change is a reason to repeat a read, but a migration is no reason to end a session.
+        if (!mustWait || effects.needsPrimary || before?.needsPrimary === true) return false;
+        mayHaveLocked = true;
       }
-      return true;
+      return !mayHaveLocked || !(await hasAdvisoryLock(backend, loan));
     };
     backend.resume();
     if (await (mustWait ? outwaitLocks(ask) : ask()).catch(() => false)) return true;
@@ -295,7 +291,7 @@ export class Route {
       this.#effectsBeside(backend, [traits], backends.borrow(backend)),
     ).then(
       ([effects]) => {
-        this.#begun.set(traits, effects);
+        if (!effects!.needsPrimary) this.#begun.set(traits, effects);
         return effects!.needsPrimary;
       },
       () => true,
@@ -369,6 +365,14 @@ const effectsNow = (code: StoredCode, statements: Traits[], loan: Loan): Promise
     asOf: performance.now(),
     readStamps: (names) => loan((backend) => readStamps(backend, names)),
   });
+
+/** Such a lock is the only trace of code that has come and gone between two questions. */
+const hasAdvisoryLock = ({ connection }: Backend, loan: Loan): Promise<boolean> =>
+  runOn(loan)(`select 1 from pg_catalog.pg_locks
+    where locktype operator(pg_catalog.=) 'advisory' and pid operator(pg_catalog.=) ${connection.pid}`).then(
+    (rows) => rows.length > 0,
+    () => false,
+  );
 
 async function outwaitLocks<T>(ask: () => Promise<T>): Promise<T> {
   for (const until = performance.now() + LOCKED_MS; ; await sleep(RETRY_LOCKED_MS))

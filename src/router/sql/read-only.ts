@@ -90,7 +90,7 @@ export class ReadOnlyStatements {
   }
 }
 
-const suitReplica = (effects: Effects): boolean =>
+export const suitReplica = (effects: Effects): boolean =>
   !effects.needsPrimary && !effects.dependsOnServer;
 
 const EQ = 'operator(pg_catalog.=)';
