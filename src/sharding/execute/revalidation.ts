@@ -12,6 +12,7 @@ import type { Transaction } from '../commit/transaction.ts';
 import type { Analysis, Analyst } from '../plan/analysis.ts';
 import { dependsOnChange } from '../plan/dependencies.ts';
 import type { SessionView } from '../session/session-view.ts';
+import { setsMore, sourcesBehind } from '../session/setting-names.ts';
 import { countBeforeRows, isNotice } from './old-map.ts';
 
 export class OutdatedPlan extends ClientError {
@@ -155,6 +156,11 @@ export class Revalidation {
   #isValid({ text, analysis, analyst, from, until, isForwarded }: Planned): boolean {
     const { tables } = this.#database;
     if (tables === until) return true;
+    const former = sourcesBehind(text, from, analyst.path);
+    const present = sourcesBehind(text, tables, analyst.path);
+    if (!present.isSubsetOf(former)) this.#transaction.connections.doubt();
+    // The settings to watch were chosen before the statement began.
+    if (setsMore(former, present)) return false;
     if (isForwarded) {
       const now = this.#database.analyst(analyst.path).analyse(text);
       if (analysis.kind === 'gtm' ? now.kind === 'gtm' : isDeepStrictEqual(now, analysis))

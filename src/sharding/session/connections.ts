@@ -322,6 +322,11 @@ export class Connections implements LineHolder {
     return this.#tracker.effectsOf(traits, gtm);
   }
 
+  /** Code may have run that has not been looked up, so the processes need a reset. */
+  doubt(): void {
+    this.#tracker.doubt();
+  }
+
   assigned(names: readonly string[]): void {
     this.#tracker.assigned(names);
   }

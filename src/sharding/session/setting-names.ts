@@ -4,12 +4,14 @@
  * computes it, the names are taken from the code that may read them. Pure.
  */
 import type { FuncCall, Node } from 'libpg-query';
-import { DYNAMIC, type Findings } from '../../router/sql/code-words.ts';
-import type { Tables } from '../catalog/tables.ts';
+import { DYNAMIC, findingsIn, setsForSession, type Findings } from '../../router/sql/code-words.ts';
+import { unfold } from '../../router/sql/dynamic-sql.ts';
+import { traitsOf } from '../../router/sql/statement.ts';
+import type { Relation, SearchPath, Tables } from '../catalog/tables.ts';
 import { notSupported } from '../nodes.ts';
 import { namesBehind } from '../plan/hidden-calls.ts';
 import { inspect, type Scope } from '../plan/inspect.ts';
-import { lastName, parseStatement, tryParse, walk } from '../plan/tree.ts';
+import { lastName, parseStatement, tryParse, usesIn, walk } from '../plan/tree.ts';
 
 const NAME = /[a-z_\u0080-\uffff][\w\u0080-\uffff]*(?:\.[a-z_\u0080-\uffff][\w$\u0080-\uffff]*)+/gi;
 const LITERAL = String.raw`\s*'+[^'\\]+'+\s*(?:::\s*\w+\s*)?[,)]`;
@@ -79,6 +81,43 @@ function codeBehind(
     codeBehind(parseStatement(definition), scope, found);
   }
   return found;
+}
+
+/** The sources of what a statement may run. Unlike codeBehind(), it takes code that would be refused. */
+export function sourcesBehind(text: string, tables: Tables, path: SearchPath): Set<string> {
+  const { reads } = traitsOf(text);
+  const reached = (one: Relation): readonly Relation[] =>
+    reads ? [{ ...one, triggers: [], checks: [], columns: [] }] : tables.changedWith(one);
+  const sources = new Set<string>();
+  const queries = new Set([text]);
+  for (const query of queries) {
+    const tree = tryParse(query);
+    if (tree == null) continue;
+    const used = [...usesIn(tree, tables, path).relations.values()].flatMap(reached);
+    for (const name of namesBehind(tree, used, tables))
+      for (const { body } of tables.routines.named(name)) sources.add(body);
+    for (const { checks, policies, columns, definition } of used) {
+      if (definition !== null) queries.add(definition);
+      for (const one of [definition, ...checks, ...policies, ...columns.map((c) => c.default)])
+        if (one !== null) sources.add(one);
+    }
+  }
+  return sources;
+}
+
+/** Whether some sources change settings in a way for which a statement with the former ones is not watched. */
+export function setsMore(former: ReadonlySet<string>, present: ReadonlySet<string>): boolean {
+  const waysIn = (source: string): string[] => {
+    const code = unfold(source);
+    const { customSettings, hidesSettings } = findingsIn({ ...code, isComplete: true });
+    const ways = [...customSettings];
+    if (hidesSettings) ways.push('computed');
+    if (setsForSession(code)) ways.push('session', 'any');
+    if (/\bset local\b|\bset_config\b/.test(code.text)) ways.push('any');
+    return ways;
+  };
+  const ways = new Set([...present.difference(former)].flatMap(waysIn));
+  return ways.size > 0 && !ways.isSubsetOf(new Set([...former].flatMap(waysIn)));
 }
 
 /** Whether a statement fires a trigger that may take a name from its row. */

@@ -159,6 +159,41 @@ describeEngines(suiteVersions(18), (engine, version) => {
     expect(await everywhere('app.a')).toEqual(['block']);
   });
 
+  it('follows a trigger that is replaced while its statement waits', async () => {
+    const define = (body: string): string => `create or replace function changes() returns trigger
+      language plpgsql as $$ begin ${body}; return null; end $$`;
+    await run([
+      define('null'),
+      'create table waits (id int) distribute by modulo (id)',
+      'create trigger changes after insert on waits for each row execute function changes()',
+    ]);
+    const other = await shards.connect({ port: await shards.addCoordinator({}) });
+    onTestFinished(() => other.end());
+    /** Returns the SQLSTATE of the statement, if it fails. */
+    const during = async (body: string): Promise<string | undefined> => {
+      for (const sql of ['begin', 'lock waits', define(body)]) await other.query(sql);
+      const inserting = failure(client.query('insert into waits values (0)'));
+      const waiting = (): Promise<unknown[]> =>
+        Promise.all(
+          [...shards.servers.values()].map((server) =>
+            server.value('select count(*) from pg_locks where not granted'),
+          ),
+        );
+      await expect.poll(waiting).toContain('1');
+      await other.query('commit');
+      return inserting;
+    };
+    await run(['begin', 'table t']);
+    expect(await during('perform 1')).toBeUndefined();
+    await client.query('rollback');
+    expect(await during("set app.x = 'a'")).toBeUndefined();
+    expect(await everywhere('app.x')).toEqual(['a']);
+    expect(await value(client, 'select count(*)::int from waits')).toBe(1);
+    await client.end();
+    client = await shards.connect();
+    expect(await everywhere('app.x')).toEqual(['']);
+  });
+
   it.each([
     ['alone', [], []],
     ['in a block', ['begin'], ['commit']],
