@@ -495,6 +495,7 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
         [block(ADD, 'insert into own values (1)')],
         ['alter table empty add n int default total()'],
         calling(ADD),
+        ['set search_path = pg_catalog', block(ADD.replace('empty', 'public.empty'))],
         ['begin isolation level repeatable read', ADD, FILL, 'commit'],
         [block(FILL, 'alter table empty add n int default 7')],
       ]),

@@ -106,7 +106,7 @@ async function refuseFilling(
   const { backend: gtm } = await transaction.on(GTM);
   const replicated = await gtm.run(
     `select logicalrelid,
-      pg_catalog.pg_relation_size(pg_catalog.to_regclass(pg_catalog.shard_name(logicalrelid, shardid)))
+      pg_catalog.pg_relation_size(pg_catalog.to_regclass(pg_catalog.shard_name(logicalrelid, shardid, false)))
     from pg_catalog.pg_dist_partition join pg_catalog.pg_dist_shard using (logicalrelid)
     where repmodel ${IS} 't' and logicalrelid::pg_catalog.oid ${IS} any (
       array[${oid}, pg_catalog.to_regclass(${quoteLiteral(table)})]::pg_catalog.oid[])`,
