@@ -228,7 +228,9 @@ export class Analyst {
     if (kind === 'VariableSetStmt' && TRANSACTION_SETTINGS.test(String(fields['name'])))
       throw notSupported(
         `SET ${String(fields['name'])} is not supported in a sharded cluster`,
-        'Use SET TRANSACTION with a transaction mode. Run pg_dump without --jobs.',
+        fields['name'] === 'TRANSACTION SNAPSHOT'
+          ? 'Run pg_dump without --jobs.'
+          : 'Use SET TRANSACTION with READ ONLY, READ WRITE or ISOLATION LEVEL.',
       );
     if ('ExplainStmt' in statement)
       for (const one of statement.ExplainStmt.options ?? [])
