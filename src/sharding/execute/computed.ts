@@ -15,7 +15,7 @@ import { mentionsTime } from '../plan/time.ts';
 import { isTime, walk } from '../plan/tree.ts';
 import type { Context } from '../session/context.ts';
 import { withTimesOf } from './planner.ts';
-import { copiesDiffer, fillAlike } from './same-definitions.ts';
+import { copiesDiffer, fillAlike, firstRows } from './same-definitions.ts';
 import { isUpgraded } from './stand-ins.ts';
 
 /** Each datanode reads these literals from its own clock, and USING may find them in the rows. */
@@ -132,17 +132,9 @@ export async function mend(
 ): Promise<void> {
   const { routines } = context.analyst().tables;
   const distribution = table.distribution!;
-  const { method, column: key, nodes } = distribution;
-  const hasRows = async (condition: (index: number) => string): Promise<boolean> => {
-    for (const [i, node] of nodes.entries()) {
-      const { backend } = await context.transaction.on(node);
-      const rows = await backend.run(
-        `select from ${fullName(table)} where ${condition(i)} limit 1`,
-      );
-      if (rows.length > 0) return true;
-    }
-    return false;
-  };
+  const { method, column: key } = distribution;
+  const hasRows = async (condition: (index: number) => string): Promise<boolean> =>
+    (await firstRows(table, '', condition, context)).length > 0;
   routines.check(functions);
   if (routines.writeOnGtm(functions) && (await hasRows(() => 'true')))
     throw notSupported(

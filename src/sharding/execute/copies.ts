@@ -27,8 +27,13 @@ import { bind, execute, parse, SYNC } from '../session/exchange.ts';
 import { NOTHING } from '../session/request.ts';
 import { parseTag } from './answers.ts';
 import { exactly } from './exact-text.ts';
-import { hashOf } from '../plan/identity.ts';
-import { dropStandIn, isUpgraded, onWholeCopy, standInForCopy } from './stand-ins.ts';
+import {
+  dropStandIn,
+  hasEqualCopies,
+  isUpgraded,
+  standInForCopy,
+  withChildren,
+} from './stand-ins.ts';
 
 /** The first copy waits while reports of this size are stored, which bounds the memory. */
 const BATCH_BYTES = 8 * 1024 * 1024;
@@ -230,16 +235,6 @@ function maySkipAtRandom(table: Relation, end: Buffer, tables: Tables): boolean 
   return routines.mayVary(names) || routines.needGtm(names);
 }
 
-/** The transaction must have the table to itself. */
-async function hasEqualCopies(table: Relation, context: Context): Promise<boolean> {
-  const sum = (from: string): string =>
-    `select pg_catalog.sum(${hashOf('t', table.columns)}) from ${from} as t`;
-  const sums = await onAll(
-    table.distribution!.nodes.map((node) => onWholeCopy(node, table, sum, context)),
-  );
-  return new Set(sums.flat(2)).size === 1;
-}
-
 const cannotReport = ({ name }: Relation): ClientError =>
   notSupported(
     `the triggers of replicated table "${name}" could store different rows in its copies`,
@@ -298,7 +293,7 @@ class Copies {
     const proof = await database.proofs.for(node, backend);
     if (proof === null) return null;
     const { primaryKey } = table;
-    const family = table.isPartitioned ? [table] : context.analyst().tables.familyOf(table);
+    const family = withChildren(table, context);
     // Two writers could choose the same one of several equal rows in another copy.
     const isAlone = changesRows && family.some((one) => one.primaryKey.length === 0);
     const settings = `${proof}; set local ${COPY_SETTING} = 'first'`;

@@ -264,6 +264,51 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     });
   });
 
+  describe('DDL of an owner from whom a policy hides all rows', () => {
+    const create = (distribution: string): Promise<unknown> =>
+      run(`set role keeper; create sequence s; create table t (id int) distribute by ${distribution};
+        insert into t select generate_series(1, 30);
+        alter table t enable row level security, force row level security`);
+
+    it('fills no column from the sequences of the datanodes', async () => {
+      await create('hash (id)');
+      for (const sql of [
+        'alter table t add n bigserial',
+        'alter table t add n int generated always as identity',
+        "alter table t add n int default nextval('s')",
+        'do $$ begin if true then alter table t add n serial; end if; end $$',
+      ])
+        expect(await failure(run(sql)), sql).toBe(REFUSED);
+    });
+
+    it('moves the rows whose key it changes, and gives all one value', async () => {
+      await create('hash (id)');
+      await run('alter table t alter id type int8 using id + 1');
+      await run('alter table t add pid int default pg_backend_pid(); reset role');
+      for (let id = 2; id <= 9; id += 1)
+        expect(await run(`select id from t where id = ${id}`)).toEqual([`${id}`]);
+      expect(await run('select count(*), count(distinct pid) from t')).toEqual(['30|1']);
+    });
+
+    it('keeps the copies equal, also those of a child', async () => {
+      await create('replication');
+      await run('alter table t add token uuid default gen_random_uuid()');
+      expect(await cluster.versionsOf('t')).toBe(1);
+      await run(
+        'create table parent (id int) distribute by replication; alter table t inherit parent',
+      );
+      await run('alter table parent add lot float8 default random()');
+      expect(await cluster.versionsOf('t')).toBe(1);
+    });
+  });
+
+  it('refuses to set the modes of a transaction as settings, and says how to set them', async () => {
+    await expect(run('begin; set transaction_read_only = 0')).rejects.toMatchObject({
+      code: REFUSED,
+      hint: expect.stringMatching(/^Use SET TRANSACTION with READ ONLY(?!.*pg_dump)/),
+    });
+  });
+
   describe('constraints', () => {
     it.each(['name collate nocase', 'name bpchar_ops'])(
       'hold for a unique index on (%s), or are refused',

@@ -16,6 +16,7 @@ import { exactly } from './exact-text.ts';
 import { guarded } from './guards.ts';
 import { literal } from './parameter.ts';
 import { headingOf, withTimesOf } from './planner.ts';
+import { hasEqualCopies, onWholeCopy, withChildren } from './stand-ins.ts';
 
 const EQ = 'operator(pg_catalog.=)';
 
@@ -124,18 +125,43 @@ export async function fillAlike(
     const isRandom = routines.areRandom(calls);
     if (isRandom || routines.writeOnGtm(calls) || !(varies || routines.needGtm(calls))) continue;
     const [name, relation] = [quoteIdent(column.name), fullName(table)];
-    const stored = await valuesOn(nodes, `select ${name} from ${relation} limit 1`, context);
-    if (new Set(stored.filter((one) => one !== undefined)).size <= (varies ? 1 : 0)) continue;
+    const stored = await firstRows(table, name, () => 'true', context);
+    if (new Set(stored.flat()).size <= (varies ? 1 : 0)) continue;
     const type = column.type + collateClause(column);
     const sql = `alter table ${relation} alter ${name} type ${type} using ${await constantFor(value, context)}`;
     await valuesOn(nodes, sql, context);
   }
 }
 
-/** Whether the copies of a replicated table have different rows. */
+/**
+ * Returns up to one row from each datanode, for the table and each child. DDL changes all rows, so no
+ * policy may hide one.
+ * @param condition gets the index of the datanode
+ */
+export async function firstRows(
+  table: Relation,
+  list: string,
+  condition: (index: number) => string,
+  context: Context,
+): Promise<(string | null)[][]> {
+  const rows = await onAll(
+    table.distribution!.nodes.map(async (node, i) => {
+      const query = (from: string): string =>
+        `select ${list} from ${from} where ${condition(i)} limit 1`;
+      const found: (string | null)[][] = [];
+      for (const one of withChildren(table, context))
+        found.push(...(await onWholeCopy(node, one, query, context)));
+      return found;
+    }),
+  );
+  return rows.flat();
+}
+
+/** Whether the copies of a replicated table, or of its children, have different rows. */
 export async function copiesDiffer(table: Relation, context: Context): Promise<boolean> {
-  const sql = `select pg_catalog.sum(pg_catalog.hashtextextended((whole.*)::pg_catalog.text, 0)) from ${fullName(table)} as whole`;
-  return new Set(await valuesOn(table.distribution!.nodes, sql, context)).size > 1;
+  for (const one of withChildren(table, context))
+    if (!(await hasEqualCopies(one, context))) return true;
+  return false;
 }
 
 const NAME = `pg_catalog.format('%s.%I', relnamespace::pg_catalog.regnamespace, relname)`;

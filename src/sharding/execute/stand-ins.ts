@@ -3,7 +3,8 @@ import { quoteLiteral } from '../../engine/quote.ts';
 import type { Backend } from '../../router/servers/backend.ts';
 import { STAND_IN } from '../catalog/stand-ins.sql.ts';
 import { fullName, lookUp, type Relation } from '../catalog/tables.ts';
-import { GTM } from '../nodes.ts';
+import { GTM, notSupported, onAll } from '../nodes.ts';
+import { hashOf } from '../plan/identity.ts';
 import type { Context } from '../session/context.ts';
 import { exactly } from './exact-text.ts';
 
@@ -47,8 +48,9 @@ export const standInForCopy = (
   callOn(node, `pgxc_stand_in_for_copy(${lookUp(table)}, current_user)`, context);
 
 /**
- * Reads or locks rows of a copy, without its children, whatever rights the role has. A function with
- * more rights would not do, because the planner evaluates parts of the owner's index expressions.
+ * Reads or locks a table's rows on one datanode, without those of child tables, whatever privileges and
+ * policies the role has. A function with more rights would not do, because the planner evaluates parts
+ * of the owner's index expressions.
  * @param queryFor must qualify all functions and operators
  */
 export async function onWholeCopy(
@@ -63,10 +65,34 @@ export async function onWholeCopy(
     and pg_catalog.has_schema_privilege(${quoteLiteral(table.schema)}, 'usage') and not pg_catalog.row_security_active(oid)`,
   );
   const standIn = entitled.length > 0 ? null : await standInForCopy(node, table, context);
+  if (entitled.length === 0 && standIn === null) await refuseIfHidden(backend, table);
   const query = queryFor(standIn ?? `${table.isPartitioned ? '' : 'only '}${fullName(table)}`);
   const rows = await exactly(context.transaction, [backend], () => backend.run(query));
   if (standIn !== null) await dropStandIn(node, table, context);
   return rows;
+}
+
+async function refuseIfHidden(backend: Backend, table: Relation): Promise<void> {
+  const active = await backend.run(`select where pg_catalog.row_security_active(${lookUp(table)})`);
+  if (active.length > 0)
+    throw notSupported(
+      `the statement needs all rows of table "${table.name}", which has row security`,
+      '"pgorbit upgrade" must have reached all datanodes.',
+    );
+}
+
+/** Returns the tables for which onWholeCopy() has to be called to reach all rows of this one. */
+export const withChildren = (table: Relation, { analyst }: Context): Relation[] =>
+  table.isPartitioned ? [table] : analyst().tables.familyOf(table);
+
+/** The transaction must have the table to itself. */
+export async function hasEqualCopies(table: Relation, context: Context): Promise<boolean> {
+  const sum = (from: string): string =>
+    `select pg_catalog.sum(${hashOf('t', table.columns)}) from ${from} as t`;
+  const sums = await onAll(
+    table.distribution!.nodes.map((node) => onWholeCopy(node, table, sum, context)),
+  );
+  return new Set(sums.flat(2)).size === 1;
 }
 
 /** Returns the columns, also those of the system, that a role with privileges on columns may not use. */
