@@ -146,3 +146,47 @@ test('reads a verbose log like any other', () => {
   const crash = 'server process (PID 8) was terminated by signal 9: Killed';
   expect(lastCrash(lines(`LOG:  00000: ${crash}`))).toBe(crash);
 });
+
+const startupFailure = (...lines: string[]) =>
+  explainStartFailure(
+    [...lines, 'LOG:  startup process (PID 7) exited with exit code 1', ''].join('\n'),
+  );
+
+test.each([
+  ['wal_level', 'FATAL:  logical replication slot "feed" exists, but wal_level < logical'],
+  ['wal_level', 'FATAL:  logical replication slot "feed" exists, but "wal_level" < "logical"'],
+  [
+    'max_prepared_transactions',
+    'FATAL:  maximum number of prepared transactions reached',
+    'HINT:  Increase "max_prepared_transactions" (currently 0).',
+  ],
+  [
+    'max_replication_slots',
+    'FATAL:  too many replication slots active before shutdown',
+    'HINT:  Increase max_replication_slots and try again.',
+  ],
+  [
+    'max_replication_slots',
+    'PANIC:  could not find free replication state, increase max_replication_slots',
+  ],
+])('names %s if the data need more of it: %s', (setting, ...lines) => {
+  const report = startupFailure(...lines);
+  expect(report).toMatchObject({
+    code: 'setting-refused',
+    message: expect.stringContaining(setting),
+  });
+  expect(report.reason).toBeUndefined();
+});
+
+test.each([
+  ['none', 'FATAL:  must specify "restore_command" when standby mode is not enabled'],
+  ['none', 'FATAL:  something that a later release may say'],
+  ['bad-data', 'FATAL:  invalid page in block 3 of relation base/5/16384'],
+  [
+    'bad-data',
+    'FATAL:  calculated CRC checksum does not match value stored in file "pg_twophase/1"',
+  ],
+  ['bad-data', 'FATAL:  failed to add tuple', 'CONTEXT:  WAL redo at 0/3000060 for Heap/INSERT'],
+])('speaks of damage only with evidence: %s for %s', (reason, ...lines) => {
+  expect(startupFailure(...lines).reason ?? 'none').toBe(reason);
+});

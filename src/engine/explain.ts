@@ -132,6 +132,25 @@ const EXPLANATIONS: readonly Explanation[] = [
     hint: 'raise max_connections, max_worker_processes, max_wal_senders, max_prepared_transactions and max_locks_per_transaction here first, on the primary last',
   },
   {
+    pattern:
+      /replication slot "[^\n]*" exists, but "?(wal_level)|HINT: {2}Increase "?(max_(?:replication_slots|prepared_transactions|active_replication_origins))/,
+    code: 'setting-refused',
+    message: 'the data have slots, subscriptions or prepared transactions that need a higher %',
+    hint: 'raise it under "settings" in the manifest',
+  },
+  {
+    pattern: /could not find free replication state, increase "?(\w+)/,
+    code: 'setting-refused',
+    message: 'the data have subscriptions that need a higher %',
+    hint: 'raise it under "settings" in the manifest',
+  },
+  {
+    pattern: /resource manager with ID (\d+) not registered/,
+    code: 'setting-refused',
+    message: 'the WAL has records of an extension that is not loaded (resource manager %)',
+    hint: 'add its library to shared_preload_libraries',
+  },
+  {
     pattern: /configuration file "([^"]+)" contains errors|syntax error in file "([^"]+)"/,
     code: 'setting-refused',
     message: 'the configuration file % contains errors',
@@ -211,8 +230,12 @@ const FILES_MISSING =
 const NOT_THE_DATA =
   /out of (?:shared )?memory|Cannot allocate memory|Too many open files|Read-only file system|Check free disk space|could not restore file/;
 
+/** The startup process has crashed, or has failed at a record or a file that is missing or is not what it should be. */
+const EVIDENCE =
+  /PANIC: |startup process \(PID \d+\) was terminated|FATAL: .*\n(?:.*(?:DETAIL|HINT): .*\n)*.*CONTEXT: +WAL redo at|FATAL: .*(?:invalid|incorrect|mismatch|does not match|inconsistent|required WAL directory|Structure needs cleaning|corrupt|unexpected|magic|unsupported version|No such file|could not (?:read|find|locate|access status)|history file|WAL ends before|WAL file is from different)/;
+
 const showsDamage = (log: string): boolean =>
-  (replayFailed(log) || FILES_MISSING.test(log)) && !NOT_THE_DATA.test(log);
+  ((replayFailed(log) && EVIDENCE.test(log)) || FILES_MISSING.test(log)) && !NOT_THE_DATA.test(log);
 
 /** Matches the messages of LogChildExit() in postmaster.c. Exit codes 0 and 1 are not crashes. */
 const CRASHED =
