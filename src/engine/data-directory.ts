@@ -38,7 +38,7 @@ import { prefersSyncfs } from './sync-method.ts';
 import { guardTablespacesTask, placeTablespacesTask, type SegmentEdit } from './tablespaces.ts';
 import { forgetCarried, majorOf } from './upgrade/carried.ts';
 import { reuseFiles, type ReuseOptions, type ReuseResult } from './upgrade/reuse.ts';
-import { historyOf, positionOnDisk, timelinesOf } from './wal-end.ts';
+import { historyOf, positionOnDisk, straightenPromotion, timelinesOf } from './wal-end.ts';
 import { readWholeWal, type WalNeeds, type WholeWal } from './whole-wal.ts';
 import { withReserve } from '../system/reserve.ts';
 
@@ -255,6 +255,20 @@ const finishClone = task(
   },
 );
 
+const lastUse = task('last-use', async ({ dataDir }: Place) => {
+  const [version, config] = await allEnded([
+    keptText(join(dataDir, 'PG_VERSION')),
+    keptText(join(dataDir, CONFIG_FILE)),
+  ]);
+  return version === null || config === null ? null : { major: Number(version), config };
+});
+
+/** The major version of the data, and their pgorbit.conf; null if they lack one of them. */
+export const lastUseOf = (
+  account: Account,
+  dataDir: string,
+): Promise<{ major: number; config: string } | null> => account.run(lastUse, { dataDir });
+
 const configure = task(
   'configure',
   async ({
@@ -331,9 +345,10 @@ const newestTimeline = task('newest-timeline', async ({ dataDir }: Place) => {
   return newest;
 });
 
-const history = task('history', ({ dataDir, timeline }: Place & { timeline: number }) =>
-  historyOf(join(dataDir, 'pg_wal'), timeline),
-);
+const history = task('history', async ({ dataDir, timeline }: Place & { timeline: number }) => {
+  await straightenPromotion(join(dataDir, 'pg_wal'), timeline);
+  return historyOf(join(dataDir, 'pg_wal'), timeline);
+});
 
 const reserve = task(
   'reserve-timelines',

@@ -3,9 +3,18 @@ import { join } from 'node:path';
 import { readdir, readFile } from '../system/paths/fs.ts';
 import type { PromisedPosition, TimelineFork } from '../model/record.ts';
 import { PgorbitError } from '../system/errors.ts';
+import { replaceFile } from '../system/files.ts';
 import { formatLsn, parseLsn, parseSegmentName, type Lsn } from '../system/lsn.ts';
 import { readHistory } from '../wal/files.ts';
-import { isAncestor, parseHistory, parseHistoryFileName, timelineSpans } from '../wal/history.ts';
+import {
+  formatHistory,
+  historyFileName,
+  isAncestor,
+  straightened,
+  parseHistory,
+  parseHistoryFileName,
+  timelineSpans,
+} from '../wal/history.ts';
 import { findWalEnd } from '../wal/scan.ts';
 import { readControlFile } from './control.ts';
 
@@ -51,6 +60,23 @@ export async function historyOf(walDir: string, timeline: number): Promise<Timel
   return timelineSpans(await readHistory(walDir, timeline))
     .slice(1)
     .map((span) => ({ timeline: span.timeline, begin: formatLsn(span.begin) }));
+}
+
+/**
+ * Corrects the history of a timeline that a promotion has begun. A standby fetches history files before
+ * their WAL, and names the newest one as the parent even if it has never reached that timeline.
+ */
+export async function straightenPromotion(walDir: string, timeline: number): Promise<void> {
+  if (timeline === 1) return;
+  const file = join(walDir, historyFileName(timeline));
+  const text = await readFile(file, 'utf8');
+  const lines = text.trimEnd().split('\n');
+  const parent = Number.parseInt(lines.pop()!);
+  if (!(parent > 1)) return;
+  const followed = parseHistory(parent, lines.join('\n'), file);
+  const right = straightened(timeline, text, followed);
+  const fork = followed.parents.at(-1)?.switchpoint ?? 0n;
+  if (right.parents.at(-1)!.switchpoint < fork) await replaceFile(file, formatHistory(right));
 }
 
 /**

@@ -10,7 +10,7 @@ import { readHistory, SegmentReader } from '../wal/files.ts';
 import { LONG_HEADER, SHORT_HEADER, WAL_PAGE } from '../wal/page.ts';
 import { findWalEnd } from '../wal/scan.ts';
 import { readControlFile } from './control.ts';
-import { historiesIn } from './wal-end.ts';
+import { historiesIn, timelinesOf } from './wal-end.ts';
 
 export interface WalNeeds {
   systemIdentifier: string | null;
@@ -41,7 +41,11 @@ export async function readWholeWal(
       `${dataDir} belongs to the database system ${control.systemIdentifier}, not ${systemIdentifier}`,
     );
   const walDir = join(dataDir, 'pg_wal');
-  const begun = (await historiesIn(walDir)).filter((one) => one.begun);
+  // A standby has the history of a timeline before it has any of its WAL.
+  const written = await timelinesOf(walDir, segmentSize);
+  const begun = (await historiesIn(walDir)).filter(
+    (one) => one.begun && written.includes(one.timeline),
+  );
   const timeline = Math.max(control.timeline, ...begun.map((one) => one.timeline));
   const { end } = await findWalEnd({
     walDir,

@@ -179,3 +179,30 @@ export function forkPoint(
   }
   return common;
 }
+
+/**
+ * The correct history of `timeline`: it branches off from the timeline in `followed` to which the
+ * switch point belongs. Pure.
+ */
+export function straightened(
+  timeline: number,
+  text: string,
+  followed: TimelineHistory,
+): TimelineHistory {
+  const line = text.split('\n').findLast((one) => one.trim() !== '' && !one.trim().startsWith('#'));
+  const match = /^\s*\d+\s+([0-9A-Fa-f]+\/[0-9A-Fa-f]+)(?:\s+(.*))?$/.exec(line ?? '');
+  if (match === null)
+    throw new PgorbitError(
+      'wal-invalid',
+      `${historyFileName(timeline)} does not say where the timeline begins`,
+    );
+  const switchpoint = parseLsn(match[1]!);
+  const parent = timelineAt(followed, switchpoint - 1n);
+  return {
+    timeline,
+    parents: [
+      ...followed.parents.filter((one) => one.timeline < parent),
+      { timeline: parent, switchpoint, reason: match[2] ?? '' },
+    ],
+  };
+}

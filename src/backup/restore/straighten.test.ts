@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { formatHistory } from '../../wal/history.ts';
-import { straightened } from './straighten.ts';
+import { straightened } from '../../wal/history.ts';
 
 const followed = {
   timeline: 3,

@@ -12,42 +12,9 @@ import { timelinesOf } from '../../engine/wal-end.ts';
 import { readHistory, segmentTimeline } from '../../wal/files.ts';
 import { type Abandonment, withAbandonment } from './abandoned.ts';
 import { replaceFile } from '../../system/files.ts';
-import { ifMissing, PgorbitError } from '../../system/errors.ts';
-import {
-  type TimelineHistory,
-  formatHistory,
-  historyFileName,
-  parseHistory,
-  timelineAt,
-} from '../../wal/history.ts';
-import { parseLsn, segmentName, segmentStart } from '../../system/lsn.ts';
-
-/**
- * The correct history of `timeline`: it branches off from the timeline in `followed` to which the
- * switch point belongs. Pure.
- */
-export function straightened(
-  timeline: number,
-  text: string,
-  followed: TimelineHistory,
-): TimelineHistory {
-  const line = text.split('\n').findLast((one) => one.trim() !== '' && !one.trim().startsWith('#'));
-  const match = /^\s*\d+\s+([0-9A-Fa-f]+\/[0-9A-Fa-f]+)(?:\s+(.*))?$/.exec(line ?? '');
-  if (match === null)
-    throw new PgorbitError(
-      'wal-invalid',
-      `${historyFileName(timeline)} does not say where the timeline begins`,
-    );
-  const switchpoint = parseLsn(match[1]!);
-  const parent = timelineAt(followed, switchpoint - 1n);
-  return {
-    timeline,
-    parents: [
-      ...followed.parents.filter((one) => one.timeline < parent),
-      { timeline: parent, switchpoint, reason: match[2] ?? '' },
-    ],
-  };
-}
+import { ifMissing } from '../../system/errors.ts';
+import { formatHistory, historyFileName, parseHistory, straightened } from '../../wal/history.ts';
+import { segmentName, segmentStart } from '../../system/lsn.ts';
 
 /**
  * Corrects the history file in the data directory of a stopped server.
