@@ -201,6 +201,10 @@ export class Pools {
     );
     for (const [database, since] of this.#checkSince) {
       if (now - since < CHECK_MS) continue;
+      // Before 1.26.2, KILL frees the pool under a client that is logging in, which can crash PgBouncer.
+      const sockets = await this.#ask('SHOW SOCKETS');
+      if (sockets.some((row) => row['database'] === database && row['state'] === 'cl_login'))
+        continue;
       this.#checkSince.delete(database);
       await this.#ask([`KILL ${database}`, `RESUME ${database}`]);
     }
