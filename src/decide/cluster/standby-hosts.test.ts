@@ -112,3 +112,14 @@ describe('what the command line expects of the votes', () => {
     expect(isSureOfVote(three, 's1')).toBe(false);
   });
 });
+
+it('leaves an empty host as it is if it breaks the tie between two zones', () => {
+  const isMarked = (zones: Record<string, string>) => {
+    const [before, wanted] = [written(''), written(STANDBY)];
+    for (const { hosts } of [before, wanted])
+      for (const [name, zone] of Object.entries(zones)) hosts[name]!.zone = zone;
+    return withStandbyHosts(before, wanted).hosts['far']!.isForStandbys === true;
+  };
+  expect(isMarked({ h1: 'a', h2: 'b', far: 'c' })).toBe(false);
+  expect(isMarked({ h1: 'a', h2: 'a', far: 'c' })).toBe(true);
+});

@@ -31,9 +31,17 @@ export function withStandbyHosts(
   const isUnderstood = lacking(agents, 'standby-hosts').every(({ release }) => release === null);
   const isUnused = (name: string): boolean =>
     before === null || (membersOf(before, name).length === 0 && !servesMainSite(before, name));
+  // Without its vote, the loss of either other zone could end the majority.
+  const isThirdZone = (name: string): boolean => {
+    const zone = before?.hosts[name]?.zone;
+    const others = Object.values(spec.hosts).filter((host) => host.name !== name);
+    const zones = new Set(others.map((host) => host.zone));
+    return zone !== undefined && zones.size === 2 && !zones.has(zone);
+  };
   for (const host of Object.values(spec.hosts)) {
     const { name } = host;
-    const begins = isUnderstood && isUnused(name) && membersOf(spec, name).length > 0;
+    const begins =
+      isUnderstood && isUnused(name) && !isThirdZone(name) && membersOf(spec, name).length > 0;
     if ((begins || before?.hosts[name]?.isForStandbys) && !servesMainSite(spec, name))
       host.isForStandbys = true;
     else delete host.isForStandbys;
