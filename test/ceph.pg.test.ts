@@ -5,8 +5,9 @@ import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
 import { needingBuilds } from '../src/engine/testing/full-builds.ts';
 import { sleep } from '../src/system/lifecycle.ts';
 import { postgresOsUser } from '../src/system/os-user.ts';
+import { openImage } from '../src/volume/ceph/image.ts';
 import { whyNoCeph } from './ceph/ceph.ts';
-import { askMember } from './support/ask.ts';
+import { askMember, targetsIn } from './support/ask.ts';
 import {
   blocklistOf,
   cephManifest,
@@ -16,7 +17,7 @@ import {
   type OnCeph,
 } from './support/ceph.ts';
 import { TestCluster } from './support/cluster.ts';
-import { targetsOf } from './support/connect.ts';
+import { connectTo, drop, targetsOf } from './support/connect.ts';
 import { signal } from './support/host.ts';
 import { loseAll } from './support/lose-all.ts';
 import { OLD_BIN, UPGRADE } from './support/major-upgrade.ts';
@@ -53,14 +54,56 @@ async function up(
   return { ceph, cluster, manifest, image: `databases/${name}.main`, ask, problems };
 }
 
+async function fullAt(ratio: string): Promise<void> {
+  for (const kind of ['nearfull', 'backfillfull', 'full'])
+    await (await starting!).admin('ceph', 'osd', `set-${kind}-ratio`, ratio);
+}
+
 describe.skipIf(whyNot !== null)(`a group on Ceph${skipped}`, { timeout: 400_000 }, () => {
+  test('gives its replicas a new snapshot when an administrator has removed theirs', async () => {
+    const { ceph, cluster, image, ask } = await up(() => ({ more: [STALL, 'commit: quorum'] }));
+    const [removed] = await snapshotsOf(ceph, cluster.name);
+    await cluster.must('stop', 'n3');
+    await ceph.admin('rbd', 'snap', 'purge', image);
+    // Any role can hold the lock by which new replicas take turns.
+    await ask("create role clerk login password 'secret'");
+    const [primary] = await targetsIn(cluster);
+    const clerk = await connectTo({ ...primary!, user: 'clerk', password: 'secret' });
+    onTestFinished(() => drop(clerk));
+    await clerk.query(`select pg_advisory_lock(${0x70_67_6f_72_62_69_74n})`);
+    await cluster.must('start', 'n3');
+    const users = async () =>
+      (await cluster.call('GET /v1/status', {})).volumes[0]!.images![0]!.snapshots.map(
+        ({ name }) => name,
+      );
+    await expect.poll(users, WAIT).not.toContain(removed);
+    await healthy(cluster);
+    expect([await ask('table notes', 'n2'), await ask('table notes', 'n3')]).toEqual([
+      'first',
+      'first',
+    ]);
+  });
+
+  test('refuses a configuration that does not lead to its image, and frees a full pool', async () => {
+    const { ceph, cluster, manifest, image } = await up();
+    const file = join(cluster.folder, 'other.yaml');
+    await writeFile(file, manifest.replace('user: pgorbit', 'user: nobody'));
+    expect(await cluster.cli('up', file)).toMatchObject({
+      stderr: expect.stringContaining('client.nobody'),
+    });
+    await healthy(cluster);
+    onTestFinished(() => fullAt('0.95'));
+    await fullAt('0.001');
+    await expect
+      .poll(async () => (await openImage(ceph.pool, '').osdMap()).isFull, WAIT)
+      .toBe(true);
+    expect(await cluster.must('destroy', '--yes')).toMatchObject({ kept: [] });
+    expect(await ceph.admin('rbd', 'ls', 'databases')).not.toContain(image.split('/')[1]);
+  });
+
   test('waits while Ceph is away or full, names that, and keeps its primary', async () => {
     const { ceph, cluster, ask, problems } = await up();
     const [{ pid }, { term }] = [await cluster.primary(), await cluster.group()];
-    const fullAt = async (ratio: string) => {
-      for (const kind of ['nearfull', 'backfillfull', 'full'])
-        await ceph.admin('ceph', 'osd', `set-${kind}-ratio`, ratio);
-    };
     const faults = [
       // After SIGSTOP and SIGCONT, a single OSD may delay its requests for good.
       ['storage-silent', () => ceph.signal('SIGKILL', 'osd.0'), () => ceph.startDaemon('osd.0')],

@@ -129,6 +129,7 @@ export function imageFor(caller: Caller, signal?: AbortSignal): RbdImage {
     grow: notSimulated,
     storedBytes: notSimulated,
     remove: notSimulated,
+    createTrash: async () => undefined,
     removeRegister: notSimulated,
   };
 }

@@ -1,4 +1,5 @@
 /** The files of administrators and agents in PGORBIT_HOME, and the tokens. */
+import { cephPool } from '../model/ceph.ts';
 import { origin } from '../model/adoption.ts';
 import { agentAddress, notice } from '../model/agents.ts';
 import type { BuildSource } from '../model/build.ts';
@@ -178,6 +179,8 @@ export const MADE_FILE = format({
     images: list(madeImage),
     /** Folders of volumes outside the cluster's own folder. */
     folders: texts,
+    /** The pools of Ceph in which the cluster may have images. */
+    pools: optional(list(cephPool)),
   }),
 });
 export type MadeFile = Decoded<typeof MADE_FILE>;

@@ -68,6 +68,7 @@ const FEATURES = {
   'doubted-restores': '0.7.0',
   /** The hosts of standbys get no vote, archiver or router by default. */
   'standby-hosts': '0.7.0',
+  'sites-on-ceph': '0.7.0',
   /** All that this program can do. */
   everything: RELEASE,
 } as const;

@@ -3,13 +3,12 @@
  */
 import { relative } from 'node:path';
 import type { ClusterSpec, GroupSpec, MemberSpec, VolumeSpec } from '../model/spec.ts';
-import { VOLUME_TRAITS } from '../model/storage.ts';
 import { folderVolumesOf, volumeNamed, volumesOf } from '../contract/volumes.ts';
 import { type Problem, inKey, inValue, type Problems, valueAt } from './problem.ts';
 import { membersOf, type CheckInput, type GroupInput } from './check-input.ts';
 import { suggest } from './words.ts';
 
-function* checkCeph({ spec, raw, isValid }: CheckInput, name: string): Problems {
+function* checkCeph({ raw, isValid }: CheckInput, name: string): Problems {
   const at = ['volumes', name];
   for (const key of ['host', 'path', 'driver', 'compact'])
     if (valueAt(raw, [...at, key]) !== undefined)
@@ -19,12 +18,6 @@ function* checkCeph({ spec, raw, isValid }: CheckInput, name: string): Problems 
       at,
       `volume \`${name}\` is on Ceph, but has no size`,
       '`size: 500GB`; an image takes only what is written to it',
-    );
-  if (spec.standbyOf !== undefined)
-    yield inKey(
-      ['standby_of'],
-      `a standby site can't use volume \`${name}\`, which ${VOLUME_TRAITS.ceph.refusals.site}`,
-      'other storage',
     );
 }
 

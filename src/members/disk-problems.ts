@@ -46,7 +46,7 @@ export function diskProblem(
   space: DiskSpace,
   usage: DiskUsage | null,
   holder: WalHolder | null,
-  { isLogger = false, isOfWal = false, hasAside = false } = {},
+  { isLogger = false, isOfWal = false, hasAside = false, isOnCeph = false } = {},
 ): Finding {
   const disk = isOfWal ? 'the disk of its WAL' : 'the disk';
   const free = `${formatBytes(space.freeBytes)} of ${formatBytes(space.totalBytes)}`;
@@ -54,17 +54,20 @@ export function diskProblem(
     return {
       code: 'disk-low',
       level: 'info',
-      message: `the disk of its log and its agent has only ${free} free`,
+      message: `the disk of its log${isOnCeph ? ', its overlay' : ''} and its agent has only ${free} free`,
       hint: 'free space on the disk of PGORBIT_HOME',
     };
   const held = holder !== null && holder.bytes >= HELD_BYTES ? holder : null;
   const taken = usage === null ? '' : ` (${takenBy(space, usage, held)})`;
   const hint = isLogger
     ? 'free space on it, enlarge it, or lower `logger.keep` in the manifest, but delete no WAL yourself'
-    : makeRoom('free space on it or enlarge it, but delete nothing in pg_wal', {
-        hasAside,
-        otherwise: held === null ? undefined : remedyFor(held),
-      });
+    : makeRoom(
+        `${isOnCeph ? 'enlarge the image with `pgorbit volume grow`' : 'free space on it or enlarge it'}, but delete nothing in pg_wal`,
+        {
+          hasAside,
+          otherwise: held === null ? undefined : remedyFor(held),
+        },
+      );
   return shortage === 'full'
     ? {
         code: 'disk-full',

@@ -141,7 +141,12 @@ export class DiskWatch {
     // Clones share their blocks, so their sizes do not add up.
     const usage = this.#member().place.storage === 'local' && !isOfWal ? this.#usage : null;
     const { record } = this.#member().orders;
-    const facts = { isLogger: record.role === 'logger', isOfWal, hasAside: hasReplaced(record) };
+    const facts = {
+      isLogger: record.role === 'logger',
+      isOfWal,
+      hasAside: hasReplaced(record),
+      isOnCeph: this.#member().place.storage === 'ceph',
+    };
     this.#problems =
       shortage && space
         ? [{ ...diskProblem(shortage, space, usage, this.walHolder, facts), since }]

@@ -64,6 +64,8 @@ export interface CephOrders {
   size: number;
   /** Whether this member is to have the image in this term. */
   isHolder: boolean;
+  /** Present if it has the image as the leader of a standby site, and so runs there as a standby. */
+  leads?: true;
   /** The addresses of GroupRecord.writers. */
   writers: string[];
   /** Those that are held for the members. */

@@ -43,6 +43,10 @@ export const leavesClientsWaiting = (problems: readonly MemberProblem[]): boolea
       unanswered ?? (code === 'clients-refused' && message.endsWith(UNANSWERED)),
   );
 
+/** Needed for agents up to 0.6.0, which report no `isLongStep`. */
+export const isInLongStep = ({ isLongStep, step }: MemberReport): boolean =>
+  isLongStep ?? /^(?:replaying|attaching the image|catching up)/.test(step ?? '');
+
 /** Needed for agents of 0.1.0, which report no `process`: what identifies a member's process. */
 export const processOf = (report: MemberReport | null): string | null =>
   report?.pid == null ? null : (report.process ?? String(report.pid));

@@ -152,6 +152,8 @@ export const memberReport = object({
   state: word<MemberState>(),
   /** The step in progress, in words; null if there is none. */
   step: textOrNull,
+  /** Of a candidate: whether that step takes as long as the storage and the WAL require, and detects a stall itself. */
+  isLongStep: optional(boolean),
   /** The postmaster's process id; null if it does not run. */
   pid: numberOrNull,
   /** Identifies that process, also across reboots. */

@@ -35,7 +35,7 @@ export interface VolumeTraits extends StorageTraits {
   /** Whether the volume is on the one machine of its members, and is lost with that machine. */
   isOnMembersMachine: boolean;
   /** The uses that the kind does not allow, each with the words that its error message needs. */
-  refusals: Partial<Record<'standby' | 'site' | 'wal' | 'restore' | 'deltaRestore', string>>;
+  refusals: Partial<Record<'standby' | 'adopt' | 'wal' | 'restore' | 'deltaRestore', string>>;
 }
 
 const ON_VOLUME = {
@@ -66,9 +66,8 @@ export const VOLUME_TRAITS: Readonly<Record<VolumeSpec['kind'], VolumeTraits>> =
     isOnMembersMachine: false,
     refusals: {
       standby: 'is on Ceph, but a standby keeps its data on its own machine',
-      site: 'is on Ceph, where only a primary that accepts writes has the image',
+      adopt: 'is on Ceph',
       wal: "on Ceph, a failover must find the primary's WAL in the image",
-      restore: "can't be restored onto Ceph",
       deltaRestore: "it is on Ceph, where the image is the only copy of the group's data",
     },
   },

@@ -93,6 +93,7 @@ export class TestCeph {
       'osd pool default pg autoscale mode = off',
       'auth allow insecure global id reclaim = false',
       'mon allow pool size one = true',
+      'mon allow pool delete = true',
       'mon data avail warn = 1',
       'mon data avail crit = 1',
       `mon cluster log file = ${dir}/cluster.log`,
@@ -154,8 +155,19 @@ export class TestCeph {
       this.admin('ceph', 'auth', 'get-or-create', `client.${user}`, ...caps, '-o', this.keyring),
     ]);
     await chmod(this.keyring, 0o600);
-    await this.admin('ceph', 'osd', 'pool', 'create', pool, '16', '16');
-    await this.admin('rbd', 'pool', 'init', pool);
+    await this.#createPool();
+  }
+
+  async #createPool(): Promise<void> {
+    await this.admin('ceph', 'osd', 'pool', 'create', this.pool.pool, '16', '16');
+    await this.admin('rbd', 'pool', 'init', this.pool.pool);
+  }
+
+  /** Deletes the pool with all that it has, and creates an empty one of the same name. */
+  async losePool(): Promise<void> {
+    const { pool } = this.pool;
+    await this.admin('ceph', 'osd', 'pool', 'rm', pool, pool, '--yes-i-really-really-mean-it');
+    await this.#createPool();
   }
 
   /** As `ceph auth rotate`, which Ceph 16 lacks, with the new key put into the keyring at once. */

@@ -27,16 +27,15 @@ let repository: string;
 const ask = (sql: string, member?: string) => askMember(cluster, sql, member);
 const volumeOf = async (...args: string[]): Promise<VolumeStatus> =>
   (await cluster.must<{ volumes: VolumeStatus[] }>(...args)).volumes[0]!;
-const manifestOf = (one: TestCluster, size = '2GB'): string =>
+const manifestOf = (one: TestCluster, ...more: string[]): string =>
   cephManifest(one, ceph, {
-    size,
-    more: [`router: { rw: ${one.firstPort + 35} }`, `archive: { to: ${repository} }`],
+    more: [`router: { rw: ${one.firstPort + 35} }`, `archive: { to: ${repository} }`, ...more],
   });
 
-async function archived(): Promise<void> {
-  const end = parseLsn((await ask('select pg_current_wal_flush_lsn()'))!);
+async function archived(of = cluster): Promise<void> {
+  const end = parseLsn((await askMember(of, 'select pg_current_wal_flush_lsn()'))!);
   await expect
-    .poll(async () => parseLsn((await cluster.group()).archive?.lsn ?? '0/0'), WAIT)
+    .poll(async () => parseLsn((await of.group()).archive?.lsn ?? '0/0'), WAIT)
     .toBeGreaterThanOrEqual(end);
 }
 
@@ -44,7 +43,7 @@ step('`up` creates one image, whose replicas share a snapshot', async () => {
   ceph = await startCeph();
   cluster = await tour.open();
   repository = join(cluster.folder, 'backups');
-  await cluster.up(manifestOf(cluster));
+  await cluster.up(manifestOf(cluster, 'settings: { wal_level: logical }'));
   expect(await ceph.admin('rbd', 'ls', 'databases')).toBe('test.main\n');
   const [name, ...others] = await snapshotsOf(ceph, 'test');
   expect(others).toEqual([]);
@@ -60,6 +59,7 @@ step('`up` creates one image, whose replicas share a snapshot', async () => {
 step('`doctor` warns of a pool with one copy, and `volume du` measures in Ceph', async () => {
   const { stdout } = await cluster.cli('doctor');
   expect(stdout).toContain('the pool databases accepts writes with one copy');
+  expect(stdout).not.toContain('pgorbit volume create');
   expect((await volumeOf('volume', 'du')).images![0]!.stored).toBeGreaterThan(20 * 2 ** 20);
 });
 
@@ -147,40 +147,65 @@ step(
 
 step('when all machines are lost, only `up --take-over` continues with the image', async () => {
   await ask("update notes set note = 'last'");
+  await ask("select pg_create_logical_replication_slot('feed', 'pgoutput')");
+  await expect
+    .poll(async () => (await cluster.group()).slots, WAIT)
+    .toContainEqual(expect.objectContaining({ name: 'feed', survivesFailover: true }));
   const [former] = await targetsIn(cluster);
   await loseAll(cluster);
   heir = await tour.open();
   repository = join(heir.folder, 'backups');
   const file = join(heir.folder, 'work', 'manifest.yaml');
-  await writeFile(file, manifestOf(heir, '3GB'));
+  await writeFile(file, manifestOf(heir));
   expect(await heir.cli('up', file)).toMatchObject({
     code: 3,
     stderr: expect.stringContaining('the image databases/test.main exists'),
   });
+  // The manifest is older than the image's size and its slot.
   await heir.must('up', file, '--take-over');
+  const { document } = await heir.call('GET /v1/cluster', {});
+  expect(document!.manifest).toMatch(/size: 2970MB.*wal_level: logical/s);
+  await askMember(heir, "select pg_drop_replication_slot('feed')");
   expect(await askMember(heir, 'table notes', 'n3')).toBe('last');
   const { port } = await heir.primary();
   await expect(connectTo({ ...former!, port })).rejects.toThrow('password authentication failed');
 });
 
+step('the old machines can neither attach nor `destroy` the image', async () => {
+  const { pid } = await heir.primary();
+  await upInVain(cluster, () =>
+    expect
+      .poll(() => cluster.story(), WAIT)
+      .toContain('has taken the image databases/test.main over'),
+  );
+  expect(await cluster.must('destroy', '--yes')).toMatchObject({
+    kept: ["the image databases/test.main is not this cluster's"],
+  });
+  await askMember(heir, "update notes set note = 'after'");
+  expect((await heir.primary()).pid).toBe(pid);
+});
+
 step(
-  'the old machines can neither attach nor `destroy` the image, but the new ones can',
+  'when the pool is lost, `restore --manifest` fills a new image, which `destroy` removes',
   async () => {
-    const { pid } = await heir.primary();
-    await upInVain(cluster, () =>
-      expect
-        .poll(() => cluster.story(), WAIT)
-        .toContain('has taken the image databases/test.main over'),
+    await heir.must('backup');
+    const targets = await targetsIn(heir);
+    await tour.startWriter(async () => targets);
+    const writer = await tour.stopWriter();
+    await askMember(heir, "update notes set note = 'archived'");
+    await archived(heir);
+    await loseAll(heir);
+    await ceph.losePool();
+    const restored = await tour.open();
+    const file = join(restored.folder, 'work', 'manifest.yaml');
+    await writeFile(file, manifestOf(restored));
+    await restored.must('restore', '--manifest', file, '--take-over');
+    expect(await askMember(restored, 'table notes', 'n3')).toBe('archived');
+    targets.splice(0, Infinity, ...(await targetsIn(restored)));
+    expect((await writer.verify()).missing).toEqual([]);
+    await restored.must('destroy', '--yes');
+    expect(await ceph.admin('rados', '--pool', 'databases', 'ls')).not.toMatch(
+      /test\.main|rbd_data/,
     );
-    expect(await cluster.must('destroy', '--yes')).toMatchObject({
-      kept: ["the image databases/test.main is not this cluster's"],
-    });
-    await askMember(heir, "update notes set note = 'after'");
-    expect((await heir.primary()).pid).toBe(pid);
-    await heir.must('destroy', '--yes');
-    expect(await ceph.admin('rbd', 'ls', 'databases')).toBe('');
-    await expect(
-      ceph.admin('rados', '--pool', 'databases', 'stat', 'pgorbit.test.main'),
-    ).rejects.toThrow('No such file');
   },
 );

@@ -45,6 +45,7 @@ export const cephOrders = (
   pool,
   size,
   isHolder: holderOf(record) === member,
+  ...(record.standbySite && record.primary === member && { leads: true }),
   writers: (record.writers ?? []).map(({ address }) => address),
   snapshots: Object.values(record.members).flatMap(({ snapshot }) => snapshot ?? []),
 });

@@ -7,15 +7,17 @@ import {
   readCluster,
   readManifest,
 } from '../../common/client/admin.ts';
+import type { Outcome } from '../../control/change/apply.ts';
 import { applyManifest } from '../../control/change/change.ts';
 import { chooseDemoVolume, DEMO, demoInput } from '../../control/change/demo.ts';
-import { takeOverOf } from '../../control/change/take-over.ts';
+import { takingOver, type TakeOver } from '../../control/change/take-over.ts';
 import { finishDestroys } from '../../control/machine/destroy.ts';
 import {
   decodeInput,
   parseManifest,
   shownPath,
   unlessEdited,
+  type Manifest,
   type ManifestInput,
 } from '../../control/change/manifest.ts';
 import { refuseOnFormerHost } from '../../control/machine/whole-cluster.ts';
@@ -98,23 +100,21 @@ export const define: Define = (command) => {
     await refuseOnFormerHost(context, cluster);
     await replaceAgents(context, cluster, { dryRun });
     await requireRights(context, cluster);
-    const {
-      status,
-      changes,
-      declared = [],
-      preview,
-    } = await applyManifest(context, manifest, {
-      command: 'up',
-      dryRun,
-      restart: options.restart !== false,
-      willReindex: options.willReindex,
-      confirm: (losses) => confirmChange(context, options, losses),
-      takeOver: options.takeOver
-        ? takeOverOf(context, manifest.spec, options.force === true)
-        : undefined,
-      demo: demo ? await chooseDemoVolume(context.home) : null,
-      awaitHosts: true,
-    });
+    const apply = async (wanted: Manifest, takeOver?: TakeOver): Promise<Outcome> =>
+      applyManifest(context, wanted, {
+        command: 'up',
+        dryRun,
+        restart: options.restart !== false,
+        willReindex: options.willReindex,
+        confirm: (losses) => confirmChange(context, options, losses),
+        takeOver,
+        demo: demo ? await chooseDemoVolume(context.home) : null,
+        awaitHosts: true,
+      });
+    const outcome = await (options.takeOver
+      ? takingOver(context, manifest, options.force === true, apply)
+      : apply(manifest));
+    const { status, changes, declared = [], preview } = outcome;
     if (status === null) {
       const statements = declared.flatMap((one) => one.statements);
       const drift = declared.flatMap(driftIn);

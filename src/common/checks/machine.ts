@@ -2,6 +2,9 @@
  * Checks this machine for everything that would make a change fail, before anything is changed. Each
  * agent checks its own host, and the command line checks for the agents that do not run yet.
  */
+import { isDeepStrictEqual } from 'node:util';
+import { imageName } from '../../model/ceph.ts';
+import { requireOwnImage } from '../../volume/ceph/kind.ts';
 import { postgresAccount, tryPostgresAccount } from '../../system/account.ts';
 import { findPort, isPortFree } from './ports.ts';
 import { readKey, requireUnexposed } from '../../backup/pack/key.ts';
@@ -74,6 +77,7 @@ export async function checkMachine(input: CheckInput): Promise<HostCheck> {
   found.problems = await collect([
     ...hosts.map((host) => () => checkHost(input, host)),
     ...added.map((member) => () => checkMember(input, member)),
+    () => checkChangedPools(input),
     ...[...newRouterPorts(before, after), ...newMonitoringPorts(before, after)]
       .filter(({ host }) => hosts.includes(host))
       .map(
@@ -215,6 +219,18 @@ const inUse = (what: string, address: string, port: number): PgorbitError =>
 
 async function requireFree(what: string, address: string, port: number): Promise<void> {
   if (!(await isPortFree(address, port))) throw inUse(what, address, port);
+}
+
+/** A configuration, user or key that does not lead to the images would show only in the next failover. */
+async function checkChangedPools({ before, after, hosts, clusterId }: CheckInput): Promise<void> {
+  for (const group of Object.values(after.groups)) {
+    const [was, now] = [before, after].map((spec) => spec?.volumes[group.volume ?? '']?.ceph);
+    const isHere = Object.values(group.members).some(
+      ({ host, role }) => role !== 'standby' && role !== 'logger' && hosts.includes(host),
+    );
+    if (was && now && isHere && before?.groups[group.name] && !isDeepStrictEqual(was, now))
+      await requireOwnImage(now, imageName(after.cluster, group.name), clusterId ?? '');
+  }
 }
 
 async function checkMember(

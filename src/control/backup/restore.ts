@@ -51,6 +51,7 @@ import type { Twins } from './twins.ts';
 import type { SystemFolder } from '../../backup/repository.ts';
 import { repositoriesOf } from '../../contract/repositories.ts';
 import { archiveSlot } from '../../model/backups.ts';
+import { mountImages } from '../machine/ceph.ts';
 import { watchingRoom } from '../../backup/copy/room.ts';
 import { requireRoomFor, type Restoring } from '../../jobs/restore/room.ts';
 import { machineOf } from '../../manifest/sizing.ts';
@@ -159,13 +160,13 @@ export async function restoreInto(
   const manifest = await settleWorkers(control, given, parts, startsWorkers);
   const { spec } = manifest;
   const secrets = drawSecrets(info.superuser);
-  const requireRoom = async (): Promise<void> => {
+  const requireRoom = async (clusterId = ''): Promise<void> => {
     const restores: Restoring[] = [];
     for (const part of parts)
       restores.push({
         ...part,
         omission,
-        ...(await disksOfGroup(home, spec, spec.groups[part.info.group]!)),
+        ...(await disksOfGroup(home, clusterId, spec, spec.groups[part.info.group]!)),
       });
     await requireRoomFor(control, 'restore', restores, {});
   };
@@ -178,7 +179,9 @@ export async function restoreInto(
       cluster,
       parts.map(({ system }) => system),
     );
-    if (hasVolumes) await requireRoom();
+    await using mounts = new AsyncDisposableStack();
+    await mountImages(control, { spec, clusterId, areNew: true }, mounts);
+    if (hasVolumes) await requireRoom(clusterId);
     const histories: TimelineHistory[] = [];
     for (const [i, part] of parts.entries())
       histories.push(
@@ -251,13 +254,14 @@ export async function restoreInto(
 /** The other members count if they are on the primary's machine, and are not its clones. */
 async function disksOfGroup(
   home: string,
+  clusterId: string,
   spec: ClusterSpec,
   group: GroupSpec,
 ): Promise<Pick<Restoring, 'disk' | 'walDisk' | 'followers'>> {
   const primary = primaryIn(group);
   const measure = (member: MemberSpec): ReturnType<typeof disksFor> =>
     disksFor({
-      dir: placeIn(home, '', spec, group, member).dir,
+      dir: placeIn(home, clusterId, spec, group, member).dir,
       walRoot: walRootOf(group, member.name),
     });
   const followers: MemberDisks[] = [];
@@ -317,8 +321,8 @@ async function makeData(
     systemIdentifier: null,
     madeAt: new Date().toISOString(),
   };
-  const { path = dirname(place.dir), driver = 'copy' } =
-    spec.volumes[volumeOf(group, member) ?? ''] ?? {};
+  const volume = place.isInImage ? undefined : spec.volumes[volumeOf(group, member) ?? ''];
+  const { path = dirname(place.dir), driver = 'copy' } = volume ?? {};
   await (await openVolume(path, driver, account)).createMember(place.dir, marker);
   // If the copy takes over the repository, its timeline must be the highest there.
   const histories: TimelineHistory[] = [];

@@ -12,16 +12,22 @@ import type { Cluster } from '../../common/client/cluster.ts';
 import type { Control, Deadline } from '../../common/control.ts';
 import { archivesOf } from '../../contract/repositories.ts';
 import { volumeNamed } from '../../contract/volumes.ts';
+import { settingsIn } from '../../engine/config.ts';
+import { lastUseOf } from '../../engine/data-directory.ts';
 import { repositoryOf } from '../../jobs/repository.ts';
 import { imageName } from '../../model/ceph.ts';
 import type { ClusterSpec, GroupSpec } from '../../model/spec.ts';
+import { postgresAccount } from '../../system/account.ts';
 import { hasCode, PgorbitError } from '../../system/errors.ts';
 import { until } from '../../system/wait.ts';
 import { forgetCounters } from '../../volume/ceph/counter.ts';
 import { openImage, type RbdImage } from '../../volume/ceph/image.ts';
 import { requireTakeable, takeImageOver } from '../../volume/ceph/ownership.ts';
 import { identifyServer } from '../../wal/receive.ts';
+import { mountImages } from '../machine/ceph.ts';
 import { waitFor } from '../observe/wait.ts';
+import { parseManifest, type Manifest } from './manifest.ts';
+import { withNeedsOf, type InImage } from './older-manifest.ts';
 
 /** Ceph notices within 30 s that a client is dead. */
 const SILENCE_MS = 40_000;
@@ -36,20 +42,87 @@ export interface TakeOver {
   repositories(cluster: Cluster, deadline: Deadline): Promise<void>;
 }
 
-/** @param force whether to fence a primary that is still alive, and to accept an image that was rolled back @throws `usage` */
-export function takeOverOf(control: Control, spec: ClusterSpec, force: boolean): TakeOver {
-  const images = Object.values(spec.groups).map((group) => {
-    const { ceph } = volumeNamed(spec, group.volume) ?? {};
-    if (ceph === undefined)
-      throw new PgorbitError(
-        'usage',
-        `group ${group.name} is not on Ceph, so it has no image to take over`,
-        {
-          hint: '`pgorbit restore --manifest FILE --take-over` continues with its backups',
-        },
-      );
-    return openImage(ceph, imageName(spec.cluster, group.name), control.signal);
-  });
+class OlderManifest extends Error {
+  readonly text: string;
+
+  constructor(text: string) {
+    super('the manifest lacks what the data need');
+    this.text = text;
+  }
+}
+
+/**
+ * Applies the manifest. If the images show that it is older than their data, all begins again with an
+ * edited one.
+ * @param force whether to fence a primary that is still alive, and to accept an image that was rolled back
+ * @throws `usage`
+ */
+export async function takingOver<T>(
+  control: Control,
+  manifest: Manifest,
+  force: boolean,
+  apply: (manifest: Manifest, takeOver: TakeOver) => Promise<T>,
+): Promise<T> {
+  const takeOver = takeOverOf(control, manifest.spec, force);
+  const images = async (clusterId: string): Promise<void> => {
+    await takeOver.images(clusterId);
+    const { text, taken } = withNeedsOf(
+      manifest,
+      await readImages(control, manifest.spec, clusterId),
+    );
+    if (taken.length === 0) return;
+    control.progress.warn(
+      `${manifest.shown} lacks what the data were used with, so the cluster gets that from the image: ${taken.join('; ')}. Add it to the file before you apply that again`,
+    );
+    throw new OlderManifest(text);
+  };
+  try {
+    return await apply(manifest, { ...takeOver, images });
+  } catch (error) {
+    if (!(error instanceof OlderManifest)) throw error;
+    const newer = parseManifest({ ...manifest, text: error.text, edited: true });
+    return apply(newer, takeOverOf(control, newer.spec, force));
+  }
+}
+
+/** Leaves out an image without complete data, which its member is going to refuse. */
+async function readImages(
+  control: Control,
+  spec: ClusterSpec,
+  clusterId: string,
+): Promise<InImage[]> {
+  await using mounts = new AsyncDisposableStack();
+  const account = await postgresAccount();
+  const found: InImage[] = [];
+  for (const [group, dataDir] of await mountImages(
+    control,
+    { spec, clusterId, areNew: false },
+    mounts,
+  )) {
+    const used = await lastUseOf(account, dataDir);
+    const { size } = (await imageOf(control, spec, spec.groups[group]!).info())!;
+    if (used !== null)
+      found.push({ group, size, major: used.major, settings: settingsIn(used.config) });
+  }
+  return found;
+}
+
+function imageOf({ signal }: Control, spec: ClusterSpec, group: GroupSpec): RbdImage {
+  const { ceph } = volumeNamed(spec, group.volume) ?? {};
+  if (ceph !== undefined) return openImage(ceph, imageName(spec.cluster, group.name), signal);
+  throw new PgorbitError(
+    'usage',
+    `group ${group.name} is not on Ceph, so it has no image to take over`,
+    { hint: '`pgorbit restore --manifest FILE --take-over` continues with its backups' },
+  );
+}
+
+function takeOverOf(control: Control, spec: ClusterSpec, force: boolean): TakeOver {
+  if (spec.standbyOf !== undefined)
+    throw new PgorbitError('usage', `cluster ${spec.cluster} would be a standby site`, {
+      hint: 'if it was the primary site, remove `standby_of`; otherwise remove its images, and `pgorbit up` copies them again',
+    });
+  const images = Object.values(spec.groups).map((group) => imageOf(control, spec, group));
   return {
     async check() {
       for (const image of images) await requireTakeable(image);

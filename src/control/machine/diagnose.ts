@@ -30,6 +30,7 @@ import { NEWEST_BY_DEFAULT, SUPPORTED } from '../../model/versions.ts';
 import { citusIn, howToInstallCitus } from '../../engine/citus.ts';
 import { faultOf, findPgBouncer, HOW_TO_INSTALL } from '../../engine/pgbouncer.ts';
 import { SOUND_VERSION, unfixedHoles } from '../../engine/pgbouncer-holes.ts';
+import { volumesOf } from '../../contract/volumes.ts';
 import { checkCeph } from './ceph.ts';
 import { checkRepositories, specsHere } from './diagnose-backups.ts';
 import { checkMemory } from './diagnose-memory.ts';
@@ -53,6 +54,13 @@ export async function diagnose(control: Control): Promise<Finding[]> {
   const statuses = (): Promise<StatusDocument[]> => (read ??= readStatuses(control));
   let known: ReturnType<typeof specsHere> | undefined;
   const specs = (): ReturnType<typeof specsHere> => (known ??= specsHere(control));
+  const unlessOnCeph = (check: () => Promise<Result>) => async (): Promise<Result> => {
+    const [result, volumes] = [await check(), (await specs()).flatMap(volumesOf)];
+    const isNeedless = volumes.length > 0 && volumes.every(({ kind }) => kind === 'ceph');
+    return isNeedless && result.state === 'warn'
+      ? { state: 'ok', found: 'not needed on Ceph' }
+      : result;
+  };
   const checks: [string, () => Promise<Result>][] = [
     // bin/pgorbit refuses a Node that is too old.
     ['Node', async () => ({ state: 'ok', found: process.versions.node })],
@@ -65,9 +73,9 @@ export async function diagnose(control: Control): Promise<Finding[]> {
     ['OS user', osUser],
     ['logout', logout],
     ['cgroup v2', cgroup],
-    ['copy on write', () => clones(home)],
-    ['image volumes', images],
-    ['network volumes', networkVolumes],
+    ['copy on write', unlessOnCeph(() => clones(home))],
+    ['image volumes', unlessOnCeph(images)],
+    ['network volumes', unlessOnCeph(networkVolumes)],
     ['Ceph', async () => checkCeph(await specs())],
     ['memory', () => checkMemory(home)],
     ['/dev/shm', shm],

@@ -20,6 +20,7 @@ import { imageFsHere } from '../../volume/image-fs.ts';
 import { volumesHere } from '../../common/storage.ts';
 import type { ImageRecord } from '../../contract/member-files.ts';
 import { requireRelease } from '../../contract/release.ts';
+import { poolsOf } from './ceph.ts';
 import { awaitReclones } from '../observe/reclones.ts';
 
 /** Measuring a large volume takes long, because the extents of every file are read. */
@@ -62,8 +63,9 @@ export async function noteVolumes(
     } else if (!folders.includes(volume.path) && (await isAbsent(volume.path)))
       folders.push(volume.path);
   }
-  if (!isDeepStrictEqual({ images, folders }, made))
-    await writeMade(home, spec.cluster, { images, folders });
+  const pools = poolsOf(spec);
+  const now = { images, folders, ...(pools.length > 0 && { pools }) };
+  if (!isDeepStrictEqual(now, made)) await writeMade(home, spec.cluster, now);
 }
 
 /**

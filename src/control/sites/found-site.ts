@@ -2,6 +2,7 @@
  * Creates a cluster as the standby site of another cluster. The two clusters exchange certificates.
  * The standby site uses the primary site's PostgreSQL accounts, because roles are replicated too.
  */
+import { requireRelease, type HostRelease } from '../../contract/release.ts';
 import { volumesOf } from '../../contract/volumes.ts';
 import { runningMajor } from '../../decide/cluster/compare.ts';
 import { authorityFrom, certifySite } from '../../common/identity/ca.ts';
@@ -50,15 +51,11 @@ export async function checkFounding(
 ): Promise<void> {
   const { standbyOf } = spec;
   if (standbyOf === undefined) return;
-  await ofOther(control, standbyOf, async (original, other) => {
+  await ofOther(control, standbyOf, async (original, other, agents) => {
     const there = Object.keys(original.groups);
-    for (const { name, traits } of volumesOf(original))
-      if (traits.refusals.site !== undefined)
-        throw new PgorbitError(
-          'unsafe',
-          `${standbyOf} could not become a standby site in turn: its volume ${name} ${traits.refusals.site}`,
-          { hint: 'add a member with `role: standby` in the other place' },
-        );
+    // It may become the standby site in turn.
+    if (volumesOf(original).some(({ traits }) => traits.movesImage))
+      requireRelease(agents, 'sites-on-ceph', `a second site of ${standbyOf}, which is on Ceph,`);
     const unknown = Object.keys(spec.groups).find((name) => !there.includes(name));
     if (unknown !== undefined)
       throw new PgorbitError(
@@ -86,11 +83,12 @@ export async function checkFounding(
 async function ofOther<T>(
   control: Control,
   name: string,
-  look: (spec: ClusterSpec, major: number | null) => Promise<T>,
+  look: (spec: ClusterSpec, major: number | null, agents: readonly HostRelease[]) => Promise<T>,
 ): Promise<T> {
-  return withNamedCluster(control, name, async (cluster) =>
-    look((await cluster.document()).spec, runningMajor(await cluster.status())),
-  ).catch((error: unknown) => {
+  return withNamedCluster(control, name, async (cluster) => {
+    const status = await cluster.status();
+    return look((await cluster.document()).spec, runningMajor(status), status.agents);
+  }).catch((error: unknown) => {
     if (!hasCode(error, 'no-such-cluster')) throw error;
     throw new PgorbitError(
       'no-such-cluster',

@@ -52,6 +52,8 @@ export function nextStepWithoutLeader(
 function rescueOf(spec: ClusterSpec, group: GroupSpec, hosts: readonly SeenHost[]): string {
   if (spec.standbyOf !== undefined)
     return 'go on with the other site, where `pgorbit site promote --force` is needed unless it is the primary one';
+  if (Object.values(spec.groups).every((one) => traitsOf(one).movesImage))
+    return '`pgorbit up FILE --take-over` with a new PGORBIT_HOME continues with the images on Ceph, and loses no commit';
   const [left] = [
     ...hosts.filter(({ isHere }) => isHere),
     ...hosts.filter(({ answers }) => answers),

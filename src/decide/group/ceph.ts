@@ -5,10 +5,6 @@ import type { MemberReport } from '../../model/report.ts';
 import { traitsOf } from '../../model/storage.ts';
 import { comparePositions, positionOf, type Context } from './context.ts';
 
-/** What the steps of a candidate begin with. They take as long as Ceph and the WAL require. */
-export const ATTACHING = 'attaching the image';
-export const REPLAYING = 'replaying';
-
 const FAULTS_OF_IMAGE: ReadonlySet<string> = new Set([
   'wal-invalid',
   'fence-failed',
@@ -21,6 +17,13 @@ export const holderOf = (record: GroupRecord): string | undefined =>
   record.systemIdentifier === null
     ? Object.keys(record.members)[0]
     : (record.primary ?? record.promotion?.candidate ?? record.restore?.member);
+
+/** Whether the member has the image of a standby site, and could not get new data now. */
+export const lacksSource = ({ spec, record, input }: Context, name: string): boolean =>
+  traitsOf(spec).movesImage &&
+  record.standbySite === true &&
+  name === record.primary &&
+  input.site?.upstream?.writable !== true;
 
 /** Records the holder's new client. It replaces those that the holder has seen fenced. */
 export function recordWriter(context: Context): boolean {
@@ -79,8 +82,11 @@ export function furthestPosition({ record, input }: Context): WalPosition | null
 export const isFaultOfImage = ({ spec }: Context, report: MemberReport | null): boolean =>
   traitsOf(spec).movesImage && FAULTS_OF_IMAGE.has(report?.error?.code ?? '');
 
-/** The data that restores have replaced or prepared are in the image, and so now the new primary's. */
+/** The data that were kept, replaced or prepared in the image are now the new primary's. */
 export function passOnKeptData(context: Context, primary: string): void {
+  const kept = Object.values(context.record.members).find((one) => one.kept)?.kept;
+  if (kept !== undefined && context.member(primary).kept === undefined)
+    context.changeMember(primary, { kept: { ...kept, incarnation: 0 } });
   for (const { replaced = [], ...member } of Object.values(context.record.members)) {
     if (member.name === primary || !member.hasPrepared) continue;
     const own = context.member(primary).replaced ?? [];

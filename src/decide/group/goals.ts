@@ -281,14 +281,17 @@ function standbySiteGoal(context: Context, member: MemberRecord): Goal {
   if (
     operation?.kind === 'reclone' &&
     operation.step === 'drain' &&
+    !operation.moving &&
     member.name === operation.current
   )
     return { kind: 'drain', patient: !operation.cut };
   const stay: Goal = member.goal.kind === 'follow' ? member.goal : { kind: 'stop' };
   const upstream = input.site?.upstream ?? null;
   if (primary === null) return stay;
-  // Copying and rewinding need a server that accepts writes.
-  if (!member.joined && upstream?.writable !== true) return stay;
+  // Copying and rewinding need a server that accepts writes. On Ceph, the leader's image is enough.
+  const usesImage = traitsOf(context.spec).movesImage && member.name !== primary;
+  const hasSource = usesImage ? context.member(primary).joined : upstream?.writable === true;
+  if (!member.joined && !hasSource) return usesImage ? { kind: 'stop' } : stay;
   const other = upstream?.endpoint ?? null;
   if (member.name !== primary) {
     const goal = followOf(context, member, primary);

@@ -31,7 +31,8 @@ export function keepUnlessRewound(context: Context, name: string, why: string): 
   const report = context.report(name);
   const isStray = isUnknownTimeline(context.record.timelines, positionOf(report).timeline);
   const hasWritten = report?.overlay !== undefined && (report.inRecovery === false || isStray);
-  if (role === 'replica' && traitsOf(context.spec).movesImage && !hasWritten) return;
+  const leads = context.record.standbySite === true && name === context.record.primary;
+  if (role === 'replica' && traitsOf(context.spec).movesImage && !hasWritten && !leads) return;
   // The data of an earlier finding may still be in the member's folder.
   if (kept !== undefined && kept.incarnation >= incarnation - Number(!joined)) return;
   context.changeMember(name, { kept: keptUnlessRewound(context, incarnation, why) });

@@ -1,5 +1,6 @@
 /** Rules for the members' life cycle: they are added, moved, rewound and removed. */
 import { isUnknownTimeline, positionOf, streams, type Context } from './context.ts';
+import { lacksSource } from './ceph.ts';
 import { keepStray, keptUnlessRewound } from './keep.ts';
 import { startRepair } from './proof.ts';
 import { joinsByPromise } from './recall.ts';
@@ -179,6 +180,7 @@ export function diverged(context: Context): boolean {
     if (
       member.goal.kind !== 'follow' ||
       member.role === 'logger' ||
+      lacksSource(context, member.name) ||
       report === null ||
       report.incarnation !== member.incarnation ||
       report.goalTerm !== record.term

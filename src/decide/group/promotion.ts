@@ -11,7 +11,7 @@ import {
   storageTroubleOf,
   type Context,
 } from './context.ts';
-import { ATTACHING, furthestPosition, isFaultOfImage, passOnKeptData, REPLAYING } from './ceph.ts';
+import { furthestPosition, isFaultOfImage, passOnKeptData } from './ceph.ts';
 import { finish } from './finish.ts';
 import { awaitsReplicas, noNews } from './news.ts';
 import { carryProofOver, startRepair } from './proof.ts';
@@ -19,6 +19,7 @@ import { repairRecalled, successor } from './recall.ts';
 import { awaitsAllWriters, withholdsFailover } from './sole-copy.ts';
 import { assignTimeline, nextTimeline, withTimelines } from './timelines.ts';
 import { hasSeveralDisks } from './witnesses.ts';
+import { isInLongStep } from '../../model/compat.ts';
 import { isShard } from '../../model/commit.ts';
 import type { Promotion, WalPosition } from '../../model/record.ts';
 import { traitsOf } from '../../model/storage.ts';
@@ -26,8 +27,6 @@ import { ranOutOfSpace, restartDelayMs } from './full-disk.ts';
 
 /** A promotion that takes longer than this is abandoned, and the next candidate is tried. */
 const PROMOTION_MS = 15_000;
-/** Steps of a candidate that are exempt from PROMOTION_MS. They detect a stall themselves. */
-const LONG_STEPS: readonly string[] = [REPLAYING, ATTACHING, 'catching up'];
 /**
  * The pause before the next candidate is tried. It doubles with each failed candidate, up to the
  * limit.
@@ -372,7 +371,7 @@ export function promotionFailed(context: Context): boolean {
   if (isFaultOfImage(context, report)) return false;
   const { movesImage } = traitsOf(context.spec);
   const isCutOff = movesImage && problemOf(context, promotion.candidate, 'storage-silent');
-  const isLong = LONG_STEPS.some((step) => report?.step?.startsWith(step)) && !isCutOff;
+  const isLong = report !== null && isInLongStep(report) && !isCutOff;
   const slow = context.heldFor(`promotion:${context.record.term}`, !isLong) > PROMOTION_MS;
   const tried = report !== null && report.goalTerm === context.record.term;
   // After the first failure the next candidate is tried at once. If all of them fail, for example

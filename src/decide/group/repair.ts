@@ -2,6 +2,7 @@
  * Decides whether a member that does not stream gets other data. That takes evidence against its
  * data. A member that is behind, paused, full or cut off only has to wait.
  */
+import { lacksSource } from './ceph.ts';
 import { followedBy, isUnknownTimeline, lsnNumber, streams, type Context } from './context.ts';
 import { keepStray } from './keep.ts';
 import { hasReadyPrimary } from './members.ts';
@@ -149,7 +150,8 @@ export function reinitialize(context: Context): boolean {
   let changed = false;
   for (const member of members) {
     const evidence = lastingEvidence(context, member);
-    if (evidence !== null && repair(context, member, evidence)) changed = true;
+    if (evidence === null || lacksSource(context, member.name)) continue;
+    if (repair(context, member, evidence)) changed = true;
   }
   return changed;
 }

@@ -23,7 +23,7 @@ import { isSwitching } from './restore-goals.ts';
 import { recordSlots } from './slots.ts';
 import { giveUpWriters } from './sole-copy.ts';
 import { primaryHung } from './stall.ts';
-import { demoted, leaderLost, takeOverSite } from './standby-site.ts';
+import { callOffRepair, demoted, leaderLost, takeOverSite } from './standby-site.ts';
 import { learnTimelines } from './timelines.ts';
 import { engineInManifest } from './upgrade.ts';
 import { followUpgrade } from './upgrade-followers.ts';
@@ -140,10 +140,12 @@ const STANDBY_SITE_RULES: Rule[] = [
   { name: 'demoted', whilePaused: true, apply: demoted },
   // This site has become the primary site: the group gets a primary.
   { name: 'take-over-site', whilePaused: true, apply: takeOverSite },
-  ...named('admit', 'amend', 'forget', 'timeout', 'timelines'),
+  ...named('writer', 'snapshots', 'admit', 'amend', 'forget', 'timeout', 'timelines'),
   ...named('unheard'),
   // The member that follows the other site is lost: another one takes its place.
   { name: 'leader-lost', apply: leaderLost },
+  // Ceph: the other site is lost during a repair of that member.
+  { name: 'call-off-repair', apply: callOffRepair },
   ...named(
     'joined',
     'proven',
@@ -153,6 +155,7 @@ const STANDBY_SITE_RULES: Rule[] = [
     'restart',
     'reinit',
     'reclone',
+    'reclone-needed',
   ),
 ];
 
@@ -162,6 +165,7 @@ const STANDBY_SITE_RULES: Rule[] = [
  */
 const HAND_OVER_RULES: Rule[] = named(
   'created',
+  'writer',
   'amend',
   'forget',
   'give-up-writers',

@@ -90,7 +90,8 @@ export function obstacleTo(context: Context, name: string): SharingObstacle | nu
   const { record } = context;
   const report = context.report(name);
   if (record.pausedSince !== undefined) return 'paused';
-  if (record.standbySite === true) return 'standby-site';
+  // On Ceph, an overlay and its snapshot would grow to the size of the data.
+  if (record.standbySite === true && !traitsOf(context.spec).movesImage) return 'standby-site';
   if (record.restore !== undefined) return 'restore';
   if (!isElectable(context, name) || !streams(context, name) || report?.server?.replayPaused)
     return 'not-replaying';

@@ -405,3 +405,67 @@ describe('a group whose site becomes the primary site', () => {
     expect(scene.decide().promotion).toMatchObject({ candidate: 'n3', timeline: 5 });
   });
 });
+
+describe('a standby site on Ceph', () => {
+  function onCeph(patch: Partial<SiteView> = {}): Scene {
+    const scene = new Scene();
+    scene.spec.isOnCeph = true;
+    scene.site = view({ handedOver: true, ...patch });
+    scene.decide();
+    for (const name of ['n1', 'n2', 'n3'])
+      scene.report(name, { goalTerm: 2, inRecovery: true, streamingFrom: null });
+    return scene;
+  }
+  const afterLossOfLeader = (scene: Scene) => {
+    scene.report('n1', {
+      ...down(false),
+      goalTerm: 2,
+      error: { code: 'postgres-failed', message: 'no' },
+    });
+    scene.decide();
+    return scene.wait(5_000);
+  };
+
+  test('passes the image of a failed leader on, and gives that a snapshot', () => {
+    expect(afterLossOfLeader(onCeph())).toMatchObject({
+      term: 3,
+      primary: 'n2',
+      members: {
+        n1: { joined: false, reinitMethod: 'copy', goal: { upstream: { member: 'n2' } } },
+        n2: { joined: true, goal: { upstream: { site: 'b' } } },
+      },
+    });
+  });
+
+  test('keeps its replicas running if the data in the image are at fault', () => {
+    const scene = onCeph();
+    const error = { code: 'postgres-failed', message: 'no', ...BAD_DATA } as const;
+    scene.report('n1', { ...down(false), goalTerm: 2, error });
+    expect(scene.wait(5_000).primary).toBe('n1');
+  });
+
+  test('gives up the repair of its leader when the other site is lost', () => {
+    const scene = onCeph();
+    scene.ask({ kind: 'reinit', group: 'main', member: 'n1' });
+    scene.decide();
+    scene.report('n1', { ...down(true), goalTerm: 2 });
+    expect(scene.wait(40_000).members['n1']).toMatchObject({ joined: false });
+    scene.site = view({ upstream: upstream({ writable: false }) });
+    expect(scene.wait(40_000)).toMatchObject({
+      term: 3,
+      members: { n1: { joined: true } },
+      results: [{ ok: false }],
+    });
+  });
+
+  test('after a forced promotion, only its former primary may rewind the image', () => {
+    expect(afterLossOfLeader(onCeph({ handedOver: false }))).toMatchObject({
+      term: 2,
+      primary: 'n1',
+      members: {
+        n1: { joined: false, reinitMethod: 'rewind', kept: { unlessRewound: true } },
+        n2: { joined: false, reinitMethod: 'copy', goal: { kind: 'stop' } },
+      },
+    });
+  });
+});

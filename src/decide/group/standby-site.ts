@@ -7,11 +7,14 @@ import {
   candidates,
   comparePositions,
   FRESH_MS,
+  isElectable,
   isMember,
   positionOf,
+  problemOf,
   streams,
   type Context,
 } from './context.ts';
+import { isFaultOfImage, lacksSource, passOnKeptData } from './ceph.ts';
 import { finish } from './finish.ts';
 import { keepUnlessRewound } from './keep.ts';
 import { markUnheardLoggers } from './lost-wal.ts';
@@ -21,6 +24,8 @@ import { proveByTimeline, isToBeKept, startNewIncarnation } from './proof.ts';
 import { newestTimeline, nextTimeline } from './timelines.ts';
 import { isShard } from '../../model/commit.ts';
 import type { MemberRecord } from '../../model/record.ts';
+import { blamesData } from '../../model/repair.ts';
+import { stallTimeoutOf } from '../../model/stall.ts';
 import { traitsOf } from '../../model/storage.ts';
 
 /**
@@ -28,6 +33,8 @@ import { traitsOf } from '../../model/storage.ts';
  * lost.
  */
 const LEADER_MS = 3_000;
+/** A failover on the other site takes less. */
+const NO_SOURCE_MS = 30_000;
 
 const upstreamName = ({ input }: Context): string => input.site?.source?.where ?? 'the other site';
 
@@ -89,7 +96,12 @@ export function demoted(context: Context): boolean {
   for (const member of Object.values(record.members)) {
     const hasWritten = !input.site.handedOver && writers.has(member.name);
     if (hasWritten) keepUnlessRewound(context, member.name, 'the other site was promoted by force');
-    if (isToBeKept(member) || hasWritten)
+    // On Ceph the image has all commits, and its replicas get a snapshot of what it becomes.
+    const isCache =
+      traitsOf(context.spec).movesImage && member.role === 'replica' && member.name !== leader;
+    if (isCache && !input.site.handedOver && !isToBeKept(member))
+      startNewIncarnation(context, member.name, { reinitMethod: 'copy' });
+    else if (isToBeKept(member) || hasWritten)
       startNewIncarnation(context, member.name, { reinitMethod: 'rewind', automatic: true });
   }
   if (!input.site.handedOver) markUnheardLoggers(context);
@@ -110,7 +122,8 @@ export function takeOverSite(context: Context): boolean {
   const { record, input, spec } = context;
   if (input.site?.role === 'standby' || record.standbySite !== true) return false;
   const end = input.site?.end ?? null;
-  const elects = !traitsOf(spec).readsLeftWal;
+  const { readsLeftWal, movesImage } = traitsOf(spec);
+  const elects = !readsLeftWal;
   const all = candidates(context, 'received');
   const able = all.filter(
     (name) => end === null || comparePositions(positionOf(context.report(name)), end) >= 0,
@@ -126,6 +139,7 @@ export function takeOverSite(context: Context): boolean {
   if (choosesVoters && awaitsNews(context, ...Object.keys(record.members))) return false;
   if (record.operation !== null)
     finish(context, false, 'canceled because this site becomes the primary site');
+  const leader = context.member(record.primary ?? candidate);
   const { standbySite: _standbySite, ...plain } = context.record;
   context.record = {
     ...plain,
@@ -140,8 +154,10 @@ export function takeOverSite(context: Context): boolean {
       candidate,
       timeline: nextTimeline(context),
       catchUp: null,
-      atLeast: elects ? end : null,
-      predecessors: [],
+      atLeast: elects || movesImage ? end : null,
+      // On Ceph it loses its data to the candidate.
+      predecessors:
+        movesImage && leader.name !== candidate ? [{ member: leader.name, host: leader.host }] : [],
       primary: null,
       acceptLoss: false,
       planned: true,
@@ -202,10 +218,18 @@ export function leaderLost(context: Context): boolean {
       `leader-down:${leader.name}:${record.term}`,
       report !== null && report.pid === null && report.state !== 'attaching',
     ) > LEADER_MS;
-  if (!silent && !down) return false;
   const next = candidates(context, 'received').find((name) => name !== leader.name);
   if (next === undefined) return false;
+  const { movesImage } = traitsOf(spec);
+  if (!(movesImage ? losesImage(context, leader, next, { silent, down }) : silent || down))
+    return false;
   context.change({ primary: next, term: record.term + 1 });
+  if (movesImage) {
+    // Its own data no longer matter, because it continues with those in the image.
+    context.changeMember(next, { joined: true });
+    passOnKeptData(context, next);
+    startNewIncarnation(context, leader.name, { reinitMethod: 'copy' });
+  }
   context.tell({
     level: 'warning',
     kind: 'leader-lost',
@@ -213,4 +237,49 @@ export function leaderLost(context: Context): boolean {
     message: `the leader ${leader.name} ${silent ? 'is silent' : 'is down'}; ${next} now follows ${upstreamName(context)}`,
   });
   return true;
+}
+
+/**
+ * On Ceph, nobody can take the place of a leader whose repair has lost its source. So it goes on with the
+ * complete data that the image has, and the site can be promoted. Their fault shows again later.
+ */
+export function callOffRepair(context: Context): boolean {
+  const { primary, term, operation } = context.record;
+  if (primary === null) return false;
+  const { joined, incarnation } = context.member(primary);
+  const report = context.report(primary);
+  const has = report?.goalTerm === term ? report.incarnation : 0;
+  const isStuck =
+    !joined && lacksSource(context, primary) && has > 0 && (has < incarnation || report!.ready);
+  if (context.heldFor(`no-source:${term}`, isStuck) <= NO_SOURCE_MS) return false;
+  const why = `${primary} goes on with the data that it has, because ${upstreamName(context)} has no running primary`;
+  if (operation !== null) finish(context, false, why);
+  // It takes the image anew in each term, and then marks the data as its own.
+  context.change({ term: term + 1 });
+  context.changeMember(primary, { joined: true });
+  context.tell({ level: 'warning', kind: 'repair-withheld', member: primary, message: why });
+  return true;
+}
+
+/**
+ * On Ceph the successor continues with the leader's data, so these must not be due for a repair. If
+ * they don't start, each attempt costs a running replica, which limits the number of attempts.
+ */
+function losesImage(
+  context: Context,
+  { name, joined }: MemberRecord,
+  next: string,
+  { silent, down }: { silent: boolean; down: boolean },
+): boolean {
+  const report = context.known(name);
+  const isCutOff = problemOf(context, name, 'storage-silent') !== undefined;
+  const cutOffMs = context.heldFor(`leader-cut-off:${context.record.term}`, isCutOff);
+  const hasFailed =
+    report?.error != null && !blamesData(report.error) && !isFaultOfImage(context, report);
+  return (
+    joined &&
+    (silent ||
+      cutOffMs > stallTimeoutOf(context.spec) ||
+      (down && hasFailed && isElectable(context, next)))
+  );
 }

@@ -4,6 +4,7 @@ import type { GroupRecord } from '../../model/record.ts';
 import type { MemberReport } from '../../model/report.ts';
 import { isUnusedLogical, type SlotStatus } from '../../model/slots.ts';
 import type { GroupSpec } from '../../model/spec.ts';
+import { traitsOf } from '../../model/storage.ts';
 import { slotName } from '../group/goals.ts';
 
 /** The slots of all members that answer, those of the primary first. */
@@ -44,7 +45,8 @@ export function slotsOf(
       );
       const copies =
         isCopied && !isExposed ? successors.filter((name) => hasCopy(name, slot.name)) : [];
-      const survivesFailover = isPrimary ? copies.length > 0 : null;
+      const movesWithImage = traitsOf(spec).movesImage && !slot.temporary && !slot.lost;
+      const survivesFailover = isPrimary ? movesWithImage || copies.length > 0 : null;
       return { member, ...slot, survivesFailover, copies, waitsFor: isCopied ? absent : [] };
     });
   });

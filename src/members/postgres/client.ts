@@ -89,6 +89,11 @@ export const CHECKPOINT_MS = 600_000;
 
 /** The key is `pgorbit` in ASCII. */
 const TURN_LOCK = 0x70_67_6f_72_62_69_74n;
+/** Any role can take that lock, but only the sessions of agents are waited for. */
+const TAKE_TURN = `select pg_try_advisory_lock(${TURN_LOCK}) or not exists (
+  select from pg_locks join pg_stat_activity using (pid)
+  where locktype = 'advisory' and granted and (classid::int8 << 32 | objid::int8) = ${TURN_LOCK}
+    and usename = session_user) as got`;
 const TURN_MS = 30_000;
 
 export class SqlClient extends SqlSession implements PostgresClient {
@@ -135,7 +140,8 @@ export class SqlClient extends SqlSession implements PostgresClient {
     await this.query(`select pg_drop_replication_slot(slot_name) ${own} and not active`, [name]);
     await makeSlot(this, name);
     const [kept] = await this.query<{ from: string; to: string }>(
-      `select coalesce((select restart_lsn ${own}), lsn)::text as from, lsn::text as to from pg_current_wal_flush_lsn() lsn`,
+      `select coalesce((select restart_lsn ${own}), lsn)::text as from, lsn::text as to
+       from (select case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_flush_lsn() end) position (lsn)`,
       [name],
     );
     return kept!;
@@ -143,7 +149,7 @@ export class SqlClient extends SqlSession implements PostgresClient {
 
   async awaitTurn(): Promise<void> {
     const isMine = async (): Promise<boolean> =>
-      (await this.#row<{ got: boolean }>(`select pg_try_advisory_lock(${TURN_LOCK}) as got`))!.got;
+      (await this.#row<{ got: boolean }>(TAKE_TURN))!.got;
     await until(isMine, TURN_MS, 50);
   }
 

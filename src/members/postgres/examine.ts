@@ -82,6 +82,7 @@ export async function examine(member: Member): Promise<Examined> {
     ...factsOf(member, found, { configured, aside, observation }),
     damage: observer.damage,
     ...(member.storage.image && { imageTerm: member.storage.image.term }),
+    ...(member.orders.ceph?.leads && { leads: true }),
   };
   return absence === null ? facts : { ...facts, absence };
 }

@@ -82,9 +82,13 @@ export class Member extends MemberBase<MemberEnvironment> {
     return this.#doing;
   }
 
+  /** See MemberReport.isLongStep. */
+  isDoingLong = false;
+
   /** @param publish false if the report can wait, which saves time during an election */
-  nowDoing(doing: string | null, { publish = true } = {}): void {
+  nowDoing(doing: string | null, { publish = true, isLong = false } = {}): void {
     this.#doing = doing;
+    this.isDoingLong = isLong;
     if (publish) this.environment.progressed();
   }
 

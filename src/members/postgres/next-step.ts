@@ -15,6 +15,8 @@ export interface Facts {
   absence?: Absence;
   /** Present on Ceph. See GroupImage.term. */
   imageTerm?: number | null;
+  /** See CephOrders.leads. */
+  leads?: boolean;
   /**
    * The data directory, if it is complete and belongs to this member; otherwise null. `debris` then
    * says whether there are other files.
@@ -201,9 +203,10 @@ function areStale({ facts, member, term }: StepInput): boolean {
 }
 
 /** A candidate attaches the image in its own term, because an earlier one may have fenced its client. */
-function lacksImage({ goal, term, facts: { imageTerm } }: StepInput): boolean {
+function lacksImage({ goal, term, facts: { imageTerm, leads } }: StepInput): boolean {
   if (imageTerm === undefined) return false;
-  if (goal.kind === 'promote' || goal.kind === 'restore') return imageTerm !== term;
+  if (goal.kind === 'promote' || goal.kind === 'restore' || (goal.kind === 'follow' && leads))
+    return imageTerm !== term;
   return (goal.kind === 'create' || goal.kind === 'primary') && imageTerm === null;
 }
 

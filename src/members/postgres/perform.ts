@@ -94,7 +94,7 @@ export async function perform(
       };
       await requireCopyAllowed(member);
       if (orders.record.reinit !== undefined) await replaceDamagedRuntime(member);
-      if (image)
+      if (image && !orders.ceph?.leads)
         return { ...(await attachBySnapshot(member, image, order, signal)), at: member.now() };
       const cloner = member.storage.clonerOf(orders.goal.base ?? orders.goal.upstream);
       const cloned = cloner === null ? null : await attach(member, cloner, order, signal);
@@ -223,7 +223,7 @@ async function setAside(member: Member): Promise<void> {
   const folder = before && (await storage.kept()).find((one) => !before.includes(one));
   const { machine, account, log } = member.environment;
   // On a network volume they are an image on the storage host.
-  if (folder && !place.isInImage)
+  if (folder && place.storage !== 'network')
     await machine
       .isolateKept(account, join(folder, 'data'))
       .catch((err: unknown) => log.warn({ err }, 'the kept data could not be isolated'));

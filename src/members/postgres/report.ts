@@ -25,6 +25,7 @@ export interface ReportInput {
   ended?: boolean;
   step: Step | null;
   doing: string | null;
+  isLong?: boolean;
   error: ErrorReport | null;
   failures: number;
   systemIdentifier: string | null;
@@ -52,6 +53,7 @@ export function reportOf(input: ReportInput): MemberReport {
     restarts: facts?.startedFor ?? 0,
     state: stateOf(input),
     step: input.doing,
+    ...(orders.goal.kind === 'promote' && { isLongStep: input.isLong === true }),
     pid: input.pid,
     process: input.process,
     verified: input.verified ?? false,

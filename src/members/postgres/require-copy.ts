@@ -14,7 +14,7 @@ export async function requireCopyAllowed(member: Member): Promise<void> {
   if (goal.kind !== 'follow' || !(record.joined || record.automatic === true)) return;
   if (spec.reinit === 'manual') throw PgorbitError.fromReport(leftToPerson(record.name));
   // The room for an overlay is checked when the old one is gone.
-  if (storage.image !== undefined) return;
+  if (storage.image !== undefined && !orders.ceph?.leads) return;
   const source = goal.base ?? goal.upstream;
   const cloner = storage.clonerOf(source);
   if (cloner !== null) return cloner.requireRoom();

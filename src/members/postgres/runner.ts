@@ -136,6 +136,7 @@ export class MemberRunner extends MemberLoop<Examined, Doing> {
       pausedSince: member.orders.pause?.since,
       step: this.step,
       doing: member.doing,
+      isLong: member.isDoingLong,
       error:
         this.error ??
         (member.orders.goal.kind === 'primary'

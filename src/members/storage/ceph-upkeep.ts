@@ -4,6 +4,7 @@ import type { Clock } from '../../system/clock.ts';
 import { raiseCounter, type CounterFile } from '../../volume/ceph/counter.ts';
 import { forgetFenced } from '../../volume/ceph/fence.ts';
 import type { RbdImage } from '../../volume/ceph/image.ts';
+import { prepareRegister } from '../../volume/ceph/ownership.ts';
 import { ENTRY, type Register } from '../../volume/ceph/register.ts';
 import { removeRetired, retireSnapshot } from '../../volume/ceph/snapshots.ts';
 
@@ -46,6 +47,14 @@ export class ImageUpkeep {
     if (now >= this.#raiseAt) {
       this.#raiseAt = now + RAISE_MS;
       await raiseCounter(image, counter);
+      if (!register.has(ENTRY.format)) await prepareRegister(image);
+      // An administrator may have removed one. Its replicas would notice only in a failed query.
+      const existing = snapshots.length === 0 ? [] : await image.snapshots();
+      for (const name of snapshots)
+        if (register.isReadable(name) && !existing.includes(name)) {
+          this.#sweepAt = 0;
+          await retireSnapshot(image, name);
+        }
     }
     const before = this.#due;
     const dueOf = (name: string): number =>

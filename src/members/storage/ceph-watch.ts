@@ -194,8 +194,9 @@ export class CephWatch {
   #isUseless({ snapshot, term: attachedIn }: ClientPurpose, waitedMs: number): boolean {
     const { goal, term, spec, isClusterStopped, ceph } = this.#of.orders();
     if (isClusterStopped) return waitedMs >= stallTimeoutOf(spec);
-    if (snapshot !== undefined) return goal.kind === 'promote' || goal.kind === 'remove';
-    return attachedIn < term && (!ceph!.isHolder || goal.kind === 'promote');
+    const takesImage = goal.kind === 'promote' || ceph!.leads === true;
+    if (snapshot !== undefined) return takesImage || goal.kind === 'remove';
+    return attachedIn < term && (!ceph!.isHolder || takesImage);
   }
 
   /** Runs the work in the background, unless it is still running. */
@@ -231,7 +232,9 @@ export class CephWatch {
       const register = new Register(image.name, await image.entries({ timeoutMs }));
       const isOld = purpose?.keyDigest && keyDigest && purpose.keyDigest !== keyDigest;
       this.#withOldKey = isOld ? purpose.address : null;
-      if (orders().systemIdentifier !== null) register.requireOwner(place.clusterId);
+      // A standby site knows its system before it has an image.
+      const exists = orders().systemIdentifier !== null && orders().ceph!.writers.length > 0;
+      if (exists) register.requireOwner(place.clusterId);
       // Its client has been blocklisted, but notices only when it needs a page that the overlay lacks.
       if (purpose?.snapshot !== undefined && !register.isReadable(purpose.snapshot))
         this.#spoil(purpose.snapshot, 'its snapshot has been removed');
@@ -246,7 +249,7 @@ export class CephWatch {
       if (
         isWriter &&
         purpose.isSettled &&
-        orders().goal.kind === 'primary' &&
+        (orders().goal.kind === 'primary' || orders().ceph!.leads) &&
         this.#user.isCurrent()
       )
         this.#begin('the upkeep of the image', () =>

@@ -45,11 +45,12 @@ export class ImageWriter {
   /** @param makeWay frees the member's folder. It is called when the fence holds. */
   async attach(makeWay: () => Promise<void>, signal: AbortSignal): Promise<void> {
     const { place, machine, orders, open, target, detach } = this.#parts;
-    const { goal, term, ceph } = orders();
-    const { size: wanted, writers } = ceph!;
+    const { goal, term, record, ceph } = orders();
+    const { size: wanted, writers, leads = false } = ceph!;
+    const mayFormat = goal.kind === 'create' || (leads && !record.joined);
     if (this.#failed !== null && machine.clock.now() < this.#failed.until) throw this.#failed.error;
     const image = open(signal);
-    if (goal.kind === 'create') await provideImage(image, place.clusterId, deviceSize(wanted, 0));
+    if (mayFormat) await provideImage(image, place.clusterId, deviceSize(wanted, 0));
     const isRetry = this.#isFencing;
     this.#isFencing = true;
     const [info, metadata, fence] = await allEnded([
@@ -69,12 +70,7 @@ export class ImageWriter {
       void machine.attachments.disconnect(target().folder).catch(() => undefined);
     signal.addEventListener('abort', disconnect);
     try {
-      await this.#connect(
-        image,
-        fence,
-        { id: info.id, size, mayFormat: goal.kind === 'create' },
-        signal,
-      );
+      await this.#connect(image, fence, { id: info.id, size, mayFormat }, signal);
       this.#failed = null;
     } catch (error) {
       await detach();
@@ -109,15 +105,7 @@ export class ImageWriter {
       ...(keyDigest && { keyDigest }),
     });
     await this.#recordInConsensus(request, signal);
-    const [register, watchers] = await allEnded([
-      recordWriter(image, fence, address),
-      image.watchers(),
-    ]);
-    // The blocklist is compared with the address that the OSDs see.
-    if (!watchers.includes(address))
-      throw new PgorbitError('volume-failed', `Ceph does not know the new client as ${address}`, {
-        hint: 'it could not be fenced later. Addresses must not be translated between this host and Ceph',
-      });
+    const register = await recordWriter(image, fence, address);
     signal.throwIfAborted();
     if (!register.has(ENTRY.formatted(id))) {
       if (!mayFormat || !register.has(ENTRY.image(id))) throw notTheImage(image);

@@ -1,7 +1,7 @@
 /**
- * A volume on Ceph. The member's folder is in the group's image if the member is the primary, or is
- * becoming it, and otherwise in an overlay on a snapshot. An overlay can be thrown away at any time.
- * Nothing here empties or deletes the folder in the image.
+ * A volume on Ceph. The member's folder is in the group's image if the member is the primary, is
+ * becoming it, or leads a standby site, and otherwise in an overlay on a snapshot. An overlay can be
+ * thrown away at any time. Only such a leader, whose data are a copy, replaces the folder in the image.
  */
 import { dirname, join } from 'node:path';
 import { holdingOf } from '../../common/place.ts';
@@ -25,6 +25,7 @@ import { overlayFile } from '../../volume/ceph/overlays.ts';
 import { ENTRY, Register } from '../../volume/ceph/register.ts';
 import {
   recordReader,
+  retireSnapshot,
   sharedSnapshot,
   takeSnapshot,
   type KeptWal,
@@ -83,6 +84,10 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
     return purpose !== null && purpose.snapshot === undefined;
   }
 
+  get #holdsCopy(): boolean {
+    return this.#ceph.leads === true && this.term === this.orders().term;
+  }
+
   get #counter(): CounterFile {
     return this.#machine.ceph.clients.counterOf(this.#folder, this.#purpose?.address);
   }
@@ -127,7 +132,7 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
     if (state.is !== 'none') {
       if (purpose === null || !(await attachments.works(this.#folder, false)))
         return this.#giveUp(user, 'its file system has failed');
-      const isReplaced = goal.kind === 'follow' || goal.kind === 'remove';
+      const isReplaced = (goal.kind === 'follow' && !this.#ceph.leads) || goal.kind === 'remove';
       const isActive = goal.kind === 'follow' || goal.kind === 'primary';
       // The orderly restart that enlarges it waits for healthy members, which a full one never is.
       const isFull = (this.#watch.space?.freeBytes ?? Infinity) < FULL_BYTES;
@@ -142,7 +147,7 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
     if (goal.kind === 'remove') return null;
     if (goal.kind === 'stop' || !user.isCurrent()) return { error: null };
     // The step `take-image` attaches the image.
-    if (!READING.has(goal.kind)) return this.#absence;
+    if (!READING.has(goal.kind) || this.#ceph.leads) return this.#absence;
     return this.#attachOverlay().then(
       () => null,
       (error: unknown) => this.#noteLost(error),
@@ -199,11 +204,17 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
     const { clients, overlays } = this.#machine.ceph;
     const { homeDir, dir, clusterId } = this.place;
     const [{ snapshot }, image] = [this.#overlay, this.#open(signal)];
-    const [register, info] = await allEnded([Register.read(image), image.info()]);
-    // The image is larger after a take-over with an old manifest.
+    const [register, info, existing] = await allEnded([
+      Register.read(image),
+      image.info(),
+      image.snapshots(),
+    ]);
+    // An administrator may have enlarged the image.
     const size = deviceSize(this.#ceph.size, info?.size ?? 0);
     register.requireOwner(clusterId);
-    if (!register.isReadable(snapshot)) return this.#dropOverlay(`its snapshot has been removed`);
+    if (!existing.includes(snapshot)) await retireSnapshot(image, snapshot).catch(() => undefined);
+    if (!register.isReadable(snapshot) || !existing.includes(snapshot))
+      return this.#dropOverlay('its snapshot has been removed');
     await this.#detach(false);
     try {
       await overlays.grow(homeDir, snapshot, size);
@@ -300,8 +311,14 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
   async take(stopServer: () => Promise<void>, signal: AbortSignal): Promise<void> {
     if (this.#holdsImage && this.#purpose?.term === this.orders().term) return;
     const makeWay = async (): Promise<void> => {
-      // After a restore, the same member has the image in the next term, and all that it wrote counts.
-      const flushes = this.#holdsImage && this.orders().goal.kind === 'restore';
+      // After a restore or a change of the site's role, the same member has the image in the next term.
+      const { goal, term } = this.orders();
+      const isOfSite =
+        goal.kind === 'promote'
+          ? goal.predecessors.length === 0 && !goal.acceptLoss
+          : goal.kind === 'follow';
+      const flushes =
+        this.#holdsImage && (goal.kind === 'restore' || (isOfSite && this.term === term - 1));
       this.#user?.expectExit();
       if (!flushes) await this.#machine.attachments.disconnect(this.#folder);
       await stopServer();
@@ -392,9 +409,10 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
     await super.create(marker);
   }
 
-  /** In the image, only what an interrupted initdb has left is deleted. */
+  /** Of a primary's data, only what an interrupted initdb has left is deleted. */
   override async discard(): Promise<void> {
     if (!this.#holdsImage) return this.#dropOverlay();
+    if (this.#holdsCopy) return super.discard();
     const holding = await holdingOf(this.place, this.#machine);
     if (holding.kind === 'nothing') return;
     const isUnfinished = holding.kind === 'data' && holding.marker.incarnation === 0;
@@ -414,9 +432,10 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
     await this.#dropOverlay();
   }
 
-  /** In the image, only a restore sets data aside. They stay until a person discards them. */
+  /** A primary's data are set aside only by a restore. They stay until a person discards them. */
   override async setAside(kept?: MemberRecord['kept']): Promise<void> {
     if (!this.#holdsImage) return this.#dropOverlayUnless(kept);
+    if (this.#holdsCopy) return super.setAside(kept);
     const { goal, record } = this.orders();
     const number = record.replaced?.at(-1)?.number;
     if (goal.kind !== 'restore' || number === undefined)
@@ -425,7 +444,19 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
       await this.moveAside(`${REPLACED}${number}`, false);
   }
 
-  override async putBack(): Promise<void> {}
+  /** The former data of a site's leader are in place whenever no copy is under way. */
+  override async putBack(): Promise<void> {
+    const aside = this.#holdsCopy && !this.orders().record.joined ? await this.dispensable() : null;
+    if (aside === null) return;
+    const { machine, volume } = this.environment;
+    const [former, present] = [
+      await machine.readMarker(aside),
+      await machine.readMarker(this.place.dir),
+    ];
+    if (!former?.incarnation || present?.incarnation) return;
+    await this.discard();
+    await volume.moveMember(aside, this.place.dir);
+  }
 
   override async hasAside(): Promise<boolean> {
     return this.#overlay !== null;
@@ -434,6 +465,7 @@ export class CephStorage extends Folders implements MemberStorage, GroupImage {
   /** A successor keeps its overlay until it is the primary. */
   override async dropAside(): Promise<void> {
     if (this.#holdsImage && this.#overlay !== null) await this.#dropOverlay();
+    if (this.#holdsCopy) await super.dropAside();
   }
 
   override async remove(): Promise<void> {

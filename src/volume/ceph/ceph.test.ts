@@ -43,6 +43,13 @@ describe("a failure of Ceph's programs", () => {
     expect(explain(stderr)).not.toBeInstanceOf(Missing);
   });
 
+  it('says that a key is of a newer type, and does not repeat it', () => {
+    const key = KEY.replace('AQ', 'Ag');
+    const { message, hint } = explain(`error parsing file: type=key val=${key}: Malformed input`);
+    expect(message).toContain('too old for the key');
+    expect(`${message} ${hint} ${explain(`something new: ${key}`).message}`).not.toContain(key);
+  });
+
   it('tells a missing image from a missing configuration, whatever its name', () => {
     const missing = '(2) No such file or directory';
     expect(explain(`rbd: error opening image config.main: ${missing}`)).toBeInstanceOf(Missing);
@@ -99,4 +106,10 @@ describe('a register', () => {
       isOffered ? name : older,
     );
   });
+});
+
+it('reads a register with or without its format, but none of a later one', () => {
+  const read = (...entries: string[]) => new Register('p/i', ['owner 1 id', ...entries]).owner;
+  expect([read(), read('format 1')]).toMatchObject([{ clusterId: 'id' }, { clusterId: 'id' }]);
+  expect(() => read('format 1', 'format 2')).toThrow('it has version 2');
 });

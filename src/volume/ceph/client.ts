@@ -9,9 +9,9 @@
  * configuration, log and admin socket.
  */
 import { connect } from 'node:net';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { CLIENT_PURPOSE, type ClientPurpose } from '../../contract/member-files.ts';
-import { decodeIfSound } from '../../contract/format.ts';
+import { decodeIfSound, refuseNewer } from '../../contract/format.ts';
 import type { CephPool } from '../../model/ceph.ts';
 import { activityOf } from '../../system/activity.ts';
 import { readText, writeDurably } from '../../system/durable.ts';
@@ -33,6 +33,8 @@ import { requireMeansForCeph } from './needs.ts';
 const NO_TIMEOUT_MS = 2 ** 40;
 const CONNECT_MS = 20_000;
 const ADMIN_MS = 5_000;
+/** In the file counter/format. Without that, it is 1. */
+const COUNTER_VERSION = 1;
 
 export interface ClientTarget {
   folder: string;
@@ -195,14 +197,20 @@ export const CEPH_CLIENTS = {
   /** @param address that of the writer. The folder may have another client by the time of a write. */
   counterOf(folder: string, address: string | undefined): CounterFile {
     const file = join(folder, 'mount', 'counter', 'value');
+    const format = join(dirname(file), 'format');
     const requireSame = (): void => {
       if (CEPH_CLIENTS.purposeOf(folder)?.address !== address)
         throw new PgorbitError('host-unreachable', 'the image has been detached');
     };
     return {
-      read: async () => Number((await readText(file)) ?? 0),
+      async read() {
+        const version = Number((await readText(format)) ?? 1);
+        refuseNewer("the image's counter", version, COUNTER_VERSION);
+        return Number((await readText(file)) ?? 0);
+      },
       async write(value) {
         requireSame();
+        if ((await readText(format)) === null) await writeDurably(format, `${COUNTER_VERSION}\n`);
         await writeDurably(file, `${value}\n`);
         requireSame();
       },

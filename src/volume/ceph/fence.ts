@@ -116,6 +116,14 @@ export function requireNewMap(fence: Fence, client: ClientIdentity): void {
     );
 }
 
+/** The address comes from the client's log, and the blocklist is compared with the one that the OSDs see. */
+export async function requireWatcher(image: RbdImage, address: string): Promise<void> {
+  if (!(await image.watchers()).includes(address))
+    throw new PgorbitError('volume-failed', `Ceph does not know the new client as ${address}`, {
+      hint: 'it could not be fenced later. Addresses must not be translated between this host and Ceph',
+    });
+}
+
 /**
  * Afterwards the client may write, because whoever comes later finds its address.
  * @throws `fenced`, `not-ours`, and `fence-failed` if another client has been recorded meanwhile
@@ -126,7 +134,7 @@ export async function recordWriter(
   address: string,
 ): Promise<Register> {
   await image.addEntry(ENTRY.writer({ ...fence, address }));
-  const register = await Register.read(image);
+  const [register] = await allEnded([Register.read(image), requireWatcher(image, address)]);
   requireCurrent(image, register, fence);
   const rival = register.writers.find(
     (one) => one.address !== address && !fence.addresses.includes(one.address),

@@ -32,6 +32,8 @@ export interface RbdImage {
   isBlank(id: string): Promise<boolean>;
   /** The bytes that the image and its snapshots take, before replication. It asks for each object. */
   storedBytes(options?: CallOptions): Promise<number>;
+  /** A removal first enters the image in the pool's trash, whose object a full pool can't create. */
+  createTrash(): Promise<void>;
   /** Also continues a removal that was interrupted, after which info() finds nothing. */
   remove(options?: CallOptions): Promise<void>;
   metadata(): Promise<Record<string, string>>;
@@ -56,6 +58,7 @@ export interface RbdImage {
  */
 const CHANGE_MS = 90_000;
 const ASK_MS = 3_000;
+const TRASH = 'rbd_trash';
 
 const ifMissing =
   <T>(instead: T) =>
@@ -126,6 +129,13 @@ export function openImage(pool: CephPool, image: string, signal?: AbortSignal): 
       const { images } = await ask<Usage>(['du', name, '--exact'], options);
       return images.reduce((sum, one) => sum + one.used_size, 0);
     },
+    createTrash: () =>
+      rados(['create', TRASH]).then(
+        () => undefined,
+        async (error: unknown) => {
+          if (!(await hasObject(TRASH))) throw error;
+        },
+      ),
     remove: (options) => rbd(['rm', name, '--no-progress'], options).catch(ifMissing(undefined)),
     metadata: () => ask(['image-meta', 'list', name]),
     setMetadata: (key, value) => change(['image-meta', 'set', name, key, value]),

@@ -42,22 +42,32 @@ export async function refuseForeignImage(image: RbdImage, clusterId: string): Pr
   if (info !== null && register.owner?.clusterId !== clusterId) throw exists(image);
 }
 
+/** For a register that has no format yet. */
+export async function prepareRegister(image: RbdImage): Promise<void> {
+  await image.createTrash();
+  await image.addEntry(ENTRY.format);
+}
+
 async function becomeOwner(
   image: RbdImage,
   before: Register,
   clusterId: string,
 ): Promise<Register> {
   if (before.owner?.clusterId === clusterId) return before;
+  await prepareRegister(image);
   await image.addEntry(ENTRY.owner({ generation: (before.owner?.generation ?? 0) + 1, clusterId }));
   return Register.read(image);
 }
 
-/** Creates the image of a new group, unless an earlier attempt or a take-over has provided it. */
+/**
+ * Creates the image of a new group, unless an earlier attempt or a take-over has provided it.
+ * @returns its ID
+ */
 export async function provideImage(
   image: RbdImage,
   clusterId: string,
   size: number,
-): Promise<void> {
+): Promise<string> {
   const [before, found] = await allEnded([Register.read(image), image.info()]);
   if (found !== null && before.owner?.clusterId !== clusterId) throw exists(image);
   const register = await becomeOwner(image, before, clusterId);
@@ -72,9 +82,10 @@ export async function provideImage(
     await image.create(size);
   }
   const id = (found ?? (await image.info()))?.id ?? '';
-  if (register.has(ENTRY.image(id))) return;
+  if (register.has(ENTRY.image(id))) return id;
   if (!(await image.isBlank(id))) throw exists(image);
   await image.addEntry(ENTRY.image(id));
+  return id;
 }
 
 /** @throws `not-ours` unless the image exists, and pgorbit has created it */
@@ -134,7 +145,7 @@ export async function destroyImage(
   const [before, info] = await allEnded([Register.read(image), image.info()]);
   if (info === null) {
     if (before.owner?.clusterId !== clusterId) return;
-    if (before.has(ENTRY.destroying(clusterId))) await image.remove({ timeoutMs: 0, signal });
+    await image.remove({ timeoutMs: 0, signal });
     return image.removeRegister();
   }
   const refusal = new PgorbitError('not-ours', `the image ${image.name} is not this cluster's`);
@@ -146,7 +157,8 @@ export async function destroyImage(
       'not-ours',
       `the image ${image.name} has snapshots that pgorbit did not take: ${foreign.join(', ')}; to delete it with them, run \`rbd snap purge ${image.name} && rbd rm ${image.name}\``,
     );
-  await image.addEntry(ENTRY.destroying(clusterId));
+  // A full pool takes no entry, also none of a take-over.
+  if (!(await image.osdMap()).isFull) await image.addEntry(ENTRY.destroying(clusterId));
   const register = await Register.read(image);
   if (register.owner?.clusterId !== clusterId) throw refusal;
   await blocklistAll(image, await clientsOf(image, register));

@@ -60,6 +60,8 @@ export const unreachable = (pool: CephPool): PgorbitError =>
     hint: `look at the network, and at \`ceph --conf ${pool.conf} --id ${pool.user} status\` on this host`,
   });
 
+/** A key begins with its type. */
+const NEWER_KEY = /type=key val=Ag.*Malformed input/s;
 const KEY_REFUSED =
   /handle_auth_bad_method|unable to find a keyring|error parsing file|failed to (load|decode)|RADOS permission/;
 
@@ -67,6 +69,14 @@ const KEY_REFUSED =
 export function explainCeph(pool: CephPool, command: string, stderr: string): PgorbitError {
   const client = `client.${pool.user}`;
   const capabilities = `${client} mon 'profile rbd' osd 'profile rbd pool=${pool.pool}'`;
+  if (NEWER_KEY.test(stderr))
+    return new PgorbitError(
+      'permission',
+      `the programs of Ceph on this host are too old for the key of ${client}, which has the type aes256k`,
+      {
+        hint: 'install the clients of Ceph 19.2.6, 20.2.4 or later; or create the key with `--key-type=aes`, if `auth_allowed_ciphers` admits that',
+      },
+    );
   if (KEY_REFUSED.test(stderr))
     return new PgorbitError('permission', `Ceph accepts no key of ${client} from this host`, {
       hint: `write the output of \`ceph auth get-or-create ${capabilities}\` to ${pool.keyring ?? `the keyring that ${pool.conf} names, by default /etc/ceph/ceph.${client}.keyring`}, and let only root read it`,
@@ -85,7 +95,7 @@ export function explainCeph(pool: CephPool, command: string, stderr: string): Pg
     .trim()
     .split('\n')
     .at(-1)
-    ?.replaceAll(/AQ[\w+/=]{20,}/g, '(a key)');
+    ?.replaceAll(/A[Qg][\w+/=]{20,}/g, '(a key)');
   const isMissing = /^(?!.*(can't open |config file)).*\(2\) No such file or directory/.test(
     said ?? '',
   );

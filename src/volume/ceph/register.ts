@@ -4,6 +4,7 @@
  * and then reads all of them: of two that race, at least one sees the other. RBD's own metadata can't
  * serve, because a change of them needs the image's lock. Pure.
  *
+ *     format VERSION                   of these entries; without one, it is 1
  *     owner GENERATION CLUSTER-ID      the highest one owns the image; a take-over adds the next
  *     destroying CLUSTER-ID            that owner has begun to remove the image
  *     image ID                         pgorbit has created the image with this ID
@@ -14,6 +15,7 @@
  *     sound NAME                       the writer has taken part in it
  *     reader NAME ADDRESS              this client may read the snapshot
  */
+import { refuseNewer } from '../../contract/format.ts';
 import { PgorbitError } from '../../system/errors.ts';
 
 export interface Owner {
@@ -32,7 +34,10 @@ export interface Reader {
   address: string;
 }
 
+const VERSION = 1;
+
 export const ENTRY = {
+  format: `format ${VERSION}`,
   owner: ({ generation, clusterId }: Owner): string => `owner ${generation} ${clusterId}`,
   destroying: (clusterId: string): string => `destroying ${clusterId}`,
   image: (id: string): string => `image ${id}`,
@@ -49,10 +54,12 @@ export class Register {
   readonly #image: string;
   readonly #entries: readonly string[];
 
-  /** @param image its name, for messages */
+  /** @param image its name, for messages @throws `newer-release` */
   constructor(image: string, entries: readonly string[]) {
     this.#image = image;
     this.#entries = entries;
+    for (const [version] of this.#fieldsOf('format'))
+      refuseNewer(`the register of ${image}`, Number(version), VERSION);
   }
 
   static async read(image: { name: string; entries(): Promise<string[]> }): Promise<Register> {

@@ -6,7 +6,7 @@
 import { allEnded } from '../../system/all-ended.ts';
 import { PgorbitError } from '../../system/errors.ts';
 import type { Lsn } from '../../system/lsn.ts';
-import { blocklistAll, type Claim } from './fence.ts';
+import { blocklistAll, requireWatcher, type Claim } from './fence.ts';
 import type { RbdImage } from './image.ts';
 import { ENTRY, Register, type Reader } from './register.ts';
 
@@ -72,7 +72,8 @@ export async function takeSnapshot(
 /** @returns whether the client may read the snapshot */
 export async function recordReader(image: RbdImage, reader: Reader): Promise<boolean> {
   await image.addEntry(ENTRY.reader(reader));
-  return (await Register.read(image)).isReadable(reader.snapshot);
+  const [register] = await allEnded([Register.read(image), requireWatcher(image, reader.address)]);
+  return register.isReadable(reader.snapshot);
 }
 
 /** From now on, the snapshot gets no new reader. removeRetired() does the rest. */

@@ -28,10 +28,11 @@ export const sitting: Sitting = {
           after: "pgorbit up; healthy; query 'create table t as select 42'",
         },
         {
-          at: '--take-over',
+          at: 'up pgorbit.yaml --take-over',
           before: 'pgorbit down; rm -rf "$PGORBIT_HOME/shop"',
           after: "healthy; query 'table t' | grep 42; pgorbit destroy --yes",
         },
+        { at: 'restore --manifest', skip: 'The tour of Ceph loses a pool, and restores it.' },
       ],
     },
   ],

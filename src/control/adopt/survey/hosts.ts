@@ -121,7 +121,7 @@ export async function checkHosts(
   facts: SourceFacts,
   needs: Needs,
 ): Promise<{ obstacles: Obstacle[]; warnings: Remark[] }> {
-  const refusal = volumeNamed(spec, group.volume)?.traits.refusals.site;
+  const refusal = volumeNamed(spec, group.volume)?.traits.refusals.adopt;
   if (refusal !== undefined)
     throw new PgorbitError(
       'usage',

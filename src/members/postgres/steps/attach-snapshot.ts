@@ -50,7 +50,8 @@ export async function attachBySnapshot(
     const isCheckpointed =
       order.checkpoint === 'fast' &&
       (await inSession(member.connections.to(upstream), tryCheckpoint));
-    if (!isCheckpointed) await server.commitNothing();
+    // The leader of a standby site writes no WAL.
+    if (!isCheckpointed && !(await server.isInRecovery())) await server.commitNothing();
     checkpoint = member.now() - started;
     member.nowDoing('taking a snapshot');
     return image.takeSnapshot(parseLsn((await server.renewSlot(slot)).to), signal);

@@ -4,7 +4,6 @@
  * which then begins a new timeline.
  */
 import { basename, dirname } from 'node:path';
-import { ATTACHING, REPLAYING } from '../../../decide/group/ceph.ts';
 import type { Marker } from '../../../contract/member-files.ts';
 import { PgorbitError } from '../../../system/errors.ts';
 import { parseLsn, parseSegmentName } from '../../../system/lsn.ts';
@@ -25,11 +24,15 @@ export async function takeImage(
 ): Promise<void> {
   const { place, orders, environment } = member;
   const started = member.now();
-  member.nowDoing(ATTACHING);
+  member.nowDoing('attaching the image', { isLong: true });
   await member.folder.prepareHome();
   await image.take(async () => void (await stopServer(member, 'immediate')), signal);
   await refuseRollback(member, image, signal);
   const marker = await environment.machine.readMarker(place.dir);
+  if (orders.goal.kind === 'follow') {
+    if (marker !== null) await passToLeader(member, marker);
+    return image.settle();
+  }
   const top = dirname(place.dir);
   const found =
     marker === null && orders.goal.kind === 'create' ? await environment.machine.list(top) : [];
@@ -57,14 +60,28 @@ export async function takeImage(
   await image.settle();
 }
 
+/**
+ * Makes the data in the image those of a standby site's leader. They are good if the leader has joined
+ * (decide/group/standby-site.ts). Otherwise they are due for a rewind or a new copy, whoever had them.
+ */
+async function passToLeader({ place, orders, folder }: Member, marker: Marker): Promise<void> {
+  const { joined, incarnation } = orders.record;
+  const isGroups = marker.clusterId === place.clusterId && marker.group === place.group;
+  if (!isGroups || marker.incarnation === 0) return;
+  if (joined) await folder.writeMarker(incarnation, orders.term);
+  else if (marker.member !== place.member) await folder.writeMarker(incarnation - 1, orders.term);
+}
+
 async function refuseRollback(
   member: Member,
   image: GroupImage,
   signal: AbortSignal,
 ): Promise<void> {
   const { goal } = member.orders;
-  const accepts = goal.kind === 'restore' || (goal.kind === 'promote' && goal.acceptLoss === true);
-  if (!(await image.isRolledBack(accepts, signal)) || goal.kind === 'restore') return;
+  // A standby site gets the missing WAL again.
+  const isHarmless = goal.kind === 'restore' || goal.kind === 'follow';
+  const accepts = isHarmless || (goal.kind === 'promote' && goal.acceptLoss === true);
+  if (!(await image.isRolledBack(accepts, signal)) || isHarmless) return;
   const remedy =
     goal.kind === 'create' ? 'pgorbit up --take-over --force' : acceptingLoss(member.place.member);
   if (!accepts)
@@ -100,7 +117,7 @@ async function requireWholeData(
   const hasFiles = marker.member === place.member && goal.kind === 'promote';
   if (!hasFiles && (await environment.machine.hasLinkedTablespaces(place.dir, environment.account)))
     throw tablespaceOutside();
-  member.nowDoing(REPLAYING);
+  member.nowDoing('replaying', { isLong: true });
   const { atLeast = null, acceptLoss = false } = goal.kind === 'promote' ? goal : {};
   const wal = await member.data.wholeWal(
     { systemIdentifier: orders.systemIdentifier, atLeast },
@@ -148,8 +165,8 @@ export async function promoteOnImage(member: Member, signal: AbortSignal): Promi
     const startup = machine
       .serverChildren(postmaster.id.pid)
       .find(({ title }) => /: startup/.test(title));
-    const step = `${REPLAYING}${progressOf(member, startup?.title ?? '')}`;
-    if (step !== member.doing) member.nowDoing(step);
+    const step = `replaying${progressOf(member, startup?.title ?? '')}`;
+    if (step !== member.doing) member.nowDoing(step, { isLong: true });
     const runs = startup?.runs ?? 0;
     if (runs !== moved.runs || member.storage.problems.length > 0)
       moved = { runs, at: member.now() };

@@ -31,7 +31,7 @@ export async function takeOverElected(
   const story: string[] = [];
   const started = member.now();
   if (goal.catchUp !== null) {
-    member.nowDoing('catching up');
+    member.nowDoing('catching up', { isLong: true });
     await catchUp(member, goal.catchUp, term, signal);
     story.push(
       `fetched WAL up to ${goal.catchUp.lsn} from ${goal.catchUp.upstream.member} in ${ms(member.now() - started)}`,
@@ -49,7 +49,7 @@ export async function takeOverElected(
   // Replay is completed before the promotion is requested. Otherwise a server that has much WAL to
   // replay could not be distinguished from one that hangs.
   if (parseLsn(seen?.lsn ?? '0/0') < parseLsn(end.lsn)) {
-    member.nowDoing('replaying');
+    member.nowDoing('replaying', { isLong: true });
     // Somebody may have paused replay since the last observation.
     await member.sql().resumeReplay();
     await replayTo(member, parseLsn(end.lsn), signal);

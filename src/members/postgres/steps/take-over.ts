@@ -49,7 +49,7 @@ export async function takeOver(
       story.push(`had ${name}'s WAL from a later primary`);
       continue;
     }
-    member.nowDoing('replaying');
+    member.nowDoing('replaying', { isLong: true });
     const neverWrote = onlyFollowed || fate === 'still-standby';
     const ifUnreadable = neverWrote ? 'ignore' : goal.acceptLoss ? 'report' : 'fail';
     const replay = await replayAll(member, name, left, ifUnreadable, signal);
