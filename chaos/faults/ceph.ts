@@ -1,8 +1,10 @@
 /** The faults of Ceph, and of the members that attach its image. */
+import { imageName } from '../../src/model/ceph.ts';
 import { sleep } from '../../src/system/lifecycle.ts';
 import { until } from '../../src/system/wait.ts';
 import type { ChaosHost } from '../host.ts';
 import type { Undo } from '../machines/network.ts';
+import { CLUSTER } from '../topologies.ts';
 import { choose, type FaultContext } from './context.ts';
 import type { Fault } from './plan.ts';
 import { cutPower } from './power.ts';
@@ -13,6 +15,8 @@ const FAILOVER_MS = 30_000;
 const FORGOTTEN_MS = 35_000;
 /** A successor mounts the image and recovers within about this time. */
 const RECOVERY_MS = 1_500;
+
+const MONITOR = 'mon.a';
 
 const lost = new Set<string>();
 
@@ -30,6 +34,32 @@ export async function loseOsd({ cluster, note }: FaultContext, { pick }: Fault):
     await ceph.startDaemon(name);
     lost.delete(name);
   };
+}
+
+/** After the restart of the monitor, no client with the former key learns where an OSD has gone. */
+export async function newKey(context: FaultContext, fault: Fault): Promise<null> {
+  const ceph = context.cluster.ceph!;
+  if (lost.has(MONITOR)) return null;
+  lost.add(MONITOR);
+  await ceph.rotateKey();
+  await ceph.signal('SIGKILL', MONITOR);
+  await ceph.startDaemon(MONITOR);
+  lost.delete(MONITOR);
+  context.note('Ceph has a new key, and its monitor was restarted');
+  const restart = await loseOsd(context, fault);
+  await restart();
+  return null;
+}
+
+export async function removeSnapshots({ cluster, note }: FaultContext): Promise<null> {
+  const ceph = cluster.ceph!;
+  const image = `${ceph.pool.pool}/${imageName(CLUSTER, 'main')}`;
+  // It fails if the primary removes one of them first.
+  await ceph.admin('rbd', 'snap', 'purge', '--no-progress', image).then(
+    () => note('all snapshots are removed'),
+    (error: unknown) => note(`some snapshots may be left: ${String(error)}`),
+  );
+  return null;
 }
 
 /** Cuts the primary's power, and strikes the host that opens the image next. */

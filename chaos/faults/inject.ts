@@ -6,7 +6,7 @@ import { NOTICE_MS } from '../health.ts';
 import type { ChaosHost } from '../host.ts';
 import type { Traffic, Undo } from '../machines/network.ts';
 import { AGENT_PORT, CEPH, FAR, NEAR, STORAGE } from '../topologies.ts';
-import { lateClient, loseOsd, loseSuccessor } from './ceph.ts';
+import { lateClient, loseOsd, loseSuccessor, newKey, removeSnapshots } from './ceph.ts';
 import { addTemporaryMember, command } from './commands.ts';
 import { aimedAt, choose, type FaultContext } from './context.ts';
 import { freezePrimary, killInFailover, killInSwitchover } from './pgbouncer.ts';
@@ -94,6 +94,8 @@ const STARTS: Record<FaultKind, Start> = {
   'cut-ceph-for-all': (scene) =>
     block(scene, ...bothWays(scene.cluster.hosts, [scene.cluster.lab.client(CEPH)])),
   'stop-ceph-client': ({ host }) => stop(host, host.imageWriters()),
+  'new-key': (scene) => newKey(scene, scene.fault),
+  'remove-snapshots': removeSnapshots,
   'late-client': (scene) => lateClient(scene, scene.fault, scene.host),
   'lose-successor': (scene) => loseSuccessor(scene, scene.fault, scene.host),
   'freeze-primary': (scene) => freezePrimary(scene, scene.host),

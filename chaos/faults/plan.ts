@@ -49,6 +49,8 @@ export type FaultKind =
   | 'cut-ceph'
   | 'cut-ceph-for-all'
   | 'stop-ceph-client'
+  | 'new-key'
+  | 'remove-snapshots'
   | 'late-client'
   | 'lose-successor'
   | 'freeze-primary'
@@ -213,6 +215,8 @@ const KINDS: Record<FaultKind, Kind> = {
   'cut-ceph': { weight: 6, aims: PRIMARY_MOSTLY, lasts: [4_000, 30_000], needs: ceph },
   'cut-ceph-for-all': { weight: 3, aims: [[1, 'any']], lasts: [4_000, 30_000], needs: ceph },
   'stop-ceph-client': { weight: 3, aims: [[1, 'primary']], lasts: [4_000, 30_000], needs: ceph },
+  'new-key': { weight: 6, aims: [[1, 'any']], needs: ceph },
+  'remove-snapshots': { weight: 6, aims: [[1, 'any']], needs: ceph },
   // These two begin with a power cut of the primary's machine.
   'late-client': { weight: 5, aims: [[1, 'primary']], needs: ceph },
   'lose-successor': { weight: 5, aims: [[1, 'primary']], lasts: [4_000, 15_000], needs: ceph },
