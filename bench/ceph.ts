@@ -1,11 +1,17 @@
 /** Measures a group on Ceph. The OSD, the servers and the load share this machine. */
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { VolumeStatus } from '../src/model/api.ts';
+import { hostDir } from '../src/system/home.ts';
 import { sleep } from '../src/system/lifecycle.ts';
+import { withDescendants } from '../src/system/proc.ts';
 import type { TestCeph } from '../test/ceph/ceph.ts';
-import { cephManifest, startCeph, type OnCeph } from '../test/support/ceph.ts';
+import { cephManifest, clientOf, startCeph, type OnCeph } from '../test/support/ceph.ts';
 import { TestCluster } from '../test/support/cluster.ts';
 import { targetsOf } from '../test/support/connect.ts';
+import { processesOf } from '../test/support/host.ts';
 import { queryAt } from '../test/support/old-servers.ts';
+import { mustRun, runProgram } from '../test/support/program.ts';
 import { Writer } from '../test/support/writer.ts';
 import { BareServer } from './ceph/bare.ts';
 import { chosen, roundsOf, type Bench, type BenchContext, type Row } from './lib/bench.ts';
@@ -18,11 +24,11 @@ import { errorsOf, load, READERS, sample, WRITERS } from './sharing.ts';
 const GB = 1024 ** 3;
 const SETTINGS = { shared_buffers: '256MB', max_wal_size: '1GB' };
 const GROUP = [`settings: ${JSON.stringify(SETTINGS)}`, 'reclone_above: 0'];
+const REPLICA_HOSTS = ['h2', 'h3'];
 const FILES =
   'select sum(pg_database_size(oid)) + (select sum(size) from pg_ls_waldir()) as bytes from pg_database';
 
 type Step = (context: BenchContext, ceph: TestCeph) => Promise<Row[]>;
-const STEPS: Record<string, Step> = { rate, attach, failover, sharing };
 
 export const bench: Bench = {
   summary: 'a group on Ceph: its rate of writes, a new replica, a failover, and its space',
@@ -43,6 +49,7 @@ export const bench: Bench = {
       of(a) === null ? null : ratio(of(a)!, of(b)!);
     const ratios = {
       rate_over_plain: over('tps', 'plainTps'),
+      large_rate_over_plain: over('largeTps', 'largePlainTps'),
       attach_large_over_small: over('large', 'small'),
       failover_over_bare: over('pgorbit', 'bare'),
       mean_copies: of('meanCopies'),
@@ -75,9 +82,12 @@ async function withCluster<T>(
   }
 }
 
-/** Gives a cluster with two replicas and a plain server the same tables. */
+/**
+ * Gives a cluster with two replicas and a plain server the same tables.
+ * @param prepare is called before the cluster gets its replicas
+ */
 function beside(
-  { quick }: BenchContext,
+  { scale, prepare }: { scale: number; prepare?: (cluster: TestCluster) => Promise<void> },
   ceph: TestCeph,
   work: (cluster: TestCluster, bare: BareServer) => Promise<Row[]>,
 ): Promise<Row[]> {
@@ -87,7 +97,8 @@ function beside(
     async (cluster) => {
       const bare = await BareServer.create(ceph, '10G', SETTINGS);
       try {
-        for (const uri of [await cluster.uri(), bare.uri]) await initialise(uri, quick ? 2 : 20);
+        for (const uri of [await cluster.uri(), bare.uri]) await initialise(uri, scale);
+        await prepare?.(cluster);
         await cluster.must('scale', '--replicas', '2');
         return await work(cluster, bare);
       } finally {
@@ -97,32 +108,62 @@ function beside(
   );
 }
 
-/** The two take short turns, because the speed of a shared disk changes within a minute. */
-function rate(context: BenchContext, ceph: TestCeph): Promise<Row[]> {
-  return beside(context, ceph, async (cluster, bare) => {
-    for (const number of [1, 2]) await bare.addReplica(number);
-    const tpsAt = async (uri: string): Promise<number> => {
-      const { tps, errors } = await startLoad(uri, { clients: 8, forSeconds: 3 }).ended;
-      if (errors.length > 0) throw new Error(errors[0]);
-      // The replicas catch up.
-      await sleep(500);
-      return tps;
+/**
+ * The two take short turns, because the speed of a shared disk changes within a minute. The replicas of
+ * both are kept in memory, and get only the processor time that nobody else wants.
+ */
+const rateAt =
+  (times: number, [own, plain]: [string, string]): Step =>
+  async (context, ceph) => {
+    await using mounts = new AsyncDisposableStack();
+    const prepare = async ({ home, name }: TestCluster): Promise<void> => {
+      for (const host of REPLICA_HOSTS) {
+        const folder = join(hostDir(home, name, host), 'members');
+        await mustRun('mount', ['--mkdir', '-t', 'tmpfs', '-o', 'mode=755', 'tmpfs', folder]);
+        mounts.defer(async () => void (await runProgram('umount', ['--lazy', folder])));
+      }
     };
-    const uris = [await cluster.uri('--member', 'n1'), bare.uri];
-    const turns = context.quick ? 1 : 6;
-    const rows: Row[] = [];
-    for (const round of roundsOf(context, 3)) {
-      for (const uri of uris) await onPrimary(uri, 'checkpoint');
-      const sums = [0, 0];
-      for (let turn = 0; turn < turns; turn += 1)
-        for (const i of turn % 2 === 0 ? [0, 1] : [1, 0]) sums[i]! += await tpsAt(uris[i]!);
-      const [tps, plainTps] = sums.map((sum) => Math.round(sum / turns)) as [number, number];
-      context.say(`TPC-B: ${tps} a second, and ${plainTps} without pgorbit`);
-      rows.push({ round, tps, plainTps });
-    }
-    return rows;
-  });
-}
+    const scale = times * (context.quick ? 1 : 20);
+    return await beside({ scale, prepare }, ceph, async (cluster, bare) => {
+      for (const number of [1, 2]) await bare.addReplica(number);
+      for (const { name, host } of (await cluster.group()).members) {
+        if (!REPLICA_HOSTS.includes(host)) continue;
+        const client = Number(
+          await readFile(join((await clientOf(cluster, name)).folder, 'pid'), 'utf8'),
+        );
+        for (const pid of [...(await processesOf(cluster, host)), ...withDescendants([client])])
+          await runProgram('chrt', ['--idle', '--all-tasks', '--pid', '0', String(pid)]);
+      }
+      const tpsAt = async (uri: string): Promise<number> => {
+        const { tps, errors } = await startLoad(uri, { clients: 8, forSeconds: 3 }).ended;
+        if (errors.length > 0) throw new Error(errors[0]);
+        // The replicas catch up.
+        await sleep(500);
+        return tps;
+      };
+      const uris = [await cluster.uri('--member', 'n1'), bare.uri];
+      const turns = context.quick ? 1 : 6;
+      const rows: Row[] = [];
+      for (const round of roundsOf(context, 3)) {
+        for (const uri of uris) await onPrimary(uri, 'checkpoint');
+        const sums = [0, 0];
+        for (let turn = 0; turn < turns; turn += 1)
+          for (const i of turn % 2 === 0 ? [0, 1] : [1, 0]) sums[i]! += await tpsAt(uris[i]!);
+        const [tps, plainTps] = sums.map((sum) => Math.round(sum / turns)) as [number, number];
+        context.say(`TPC-B at scale ${scale}: ${tps} a second, and ${plainTps} without pgorbit`);
+        rows.push({ round, [own]: tps, [plain]: plainTps });
+      }
+      return rows;
+    });
+  };
+
+const STEPS: Record<string, Step> = {
+  rate: rateAt(1, ['tps', 'plainTps']),
+  large: rateAt(10, ['largeTps', 'largePlainTps']),
+  attach,
+  failover,
+  sharing,
+};
 
 async function attach(context: BenchContext, ceph: TestCeph): Promise<Row[]> {
   const timesAt = (scale: number): Promise<number[]> =>
@@ -156,7 +197,7 @@ async function attach(context: BenchContext, ceph: TestCeph): Promise<Row[]> {
 
 /** Both replay the same number of transactions since a checkpoint. */
 function failover(context: BenchContext, ceph: TestCeph): Promise<Row[]> {
-  return beside(context, ceph, async (cluster, bare) => {
+  return beside({ scale: context.quick ? 2 : 20 }, ceph, async (cluster, bare) => {
     const killUnderLoad = async (uri: string, kill: () => Promise<void>): Promise<void> => {
       await onPrimary(uri, 'checkpoint');
       const running = startLoad(uri, { clients: 8, rate: 200, forSeconds: 600 });

@@ -42,6 +42,7 @@ export class BareServer {
     this.remove = cleanUpWith(() =>
       this.#run(`
         for data in replica? */mount/data; do pg pg_ctl stop -m immediate -D "$DIR/$data" || :; done
+        for replica in replica?; do umount --lazy "$replica" || :; done
         for device in */device; do [ ! -e "$device" ] || detach "$(dirname "$device")"; done
         rm -rf --one-file-system "$DIR"`),
     );
@@ -65,10 +66,12 @@ export class BareServer {
     return server;
   }
 
-  /** Adds an ordinary standby on the local disk. */
+  /** Adds an ordinary standby in memory, with the lowest priority. */
   async addReplica(number: number): Promise<void> {
     await this.#run(`
+      mount --mkdir -t tmpfs -o mode=700 tmpfs replica${number}; chown postgres replica${number}
       pg pg_basebackup -h 127.0.0.1 -p ${this.#port} -c fast -R -D "$DIR/replica${number}"
+      chrt --idle --pid 0 $$
       start replica${number} ${await freePort()}`);
   }
 

@@ -193,10 +193,11 @@ export const SECTIONS: Record<string, Section> = {
     ],
   },
   ceph: {
-    command: 'ceph --steps rate,attach,failover',
+    command: 'ceph --steps rate,large,attach,failover',
     faults: ['missing'],
     tables: [
       { cells: pair({ 'TPC-B': 'tps', 'plain PostgreSQL': 'plainTps' }) },
+      { cells: pair({ 'TPC-B at scale 200': 'largeTps', 'plain PostgreSQL': 'largePlainTps' }) },
       { cells: pair({ 'new replica at scale 100': 'large', 'at scale 10': 'small' }) },
       { cells: pair({ failover: 'pgorbit', 'bare commands': 'bare' }) },
     ],
