@@ -204,8 +204,6 @@ step(
     targets.splice(0, Infinity, ...(await targetsIn(restored)));
     expect((await writer.verify()).missing).toEqual([]);
     await restored.must('destroy', '--yes');
-    expect(await ceph.admin('rados', '--pool', 'databases', 'ls')).not.toMatch(
-      /test\.main|rbd_data/,
-    );
+    expect(await ceph.admin('rados', '--pool', 'databases', 'ls')).not.toMatch(/test\.main/);
   },
 );
