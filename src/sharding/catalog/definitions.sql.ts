@@ -53,7 +53,7 @@ const relationsWith = (chosen: string): string => `
   where relkind in ('r', 'p', 'v', 'm', 'f', 'S') and not starts_with(nspname, 'pg_')`;
 
 /** Is part of every version, so that coordinators read everything again if the document has new fields. */
-const DOCUMENT = 5;
+const DOCUMENT = 6;
 /** The functions and procedures of users that can execute SQL. Those in C are assumed not to. */
 const CODE = `select oid from pg_proc where oid >= ${FIRST_USER_OID} and not ${IS_OURS}
   and prolang not in (select oid from pg_language where lanname in ('c', 'internal'))`;
@@ -201,7 +201,7 @@ select json_build_object(
     'immutable', provolatile = 'i' and prokind = 'f',
     'isScalar', prokind = 'f' and not proretset and (select typtype <> 'p' from pg_type where oid = prorettype),
     'isOpaque', provolatile = 'v' and prolang not in (select oid from pg_language where lanname in ('sql', 'plpgsql')),
-    'takes', ${TAKES},
+    'takes', ${TAKES}, 'settings', proconfig,
     'types', ${userTypes('proargtypes::oid[] || prorettype')},
     'body', case
       when prokind = 'a' then (select concat_ws('() ', aggtransfn, aggfinalfn, aggmtransfn, '')

@@ -26,6 +26,8 @@ export interface Routine {
   takes?: Argument | null;
   /** The names of the users' types that it takes or returns. */
   types?: readonly string[];
+  /** Its SET clauses, as `name=value`. */
+  settings?: readonly string[] | null;
 }
 
 type Argument = 'row' | 'value';

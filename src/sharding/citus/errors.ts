@@ -20,6 +20,10 @@ const HINTS: readonly [RegExp, string][] = [
     'The nodes of Citus have sessions in every database. Use DROP DATABASE with FORCE, and repeat it if one of them does not end in time.',
   ],
   [
+    /^COPY FROM not supported with row-level security/,
+    'Citus moves rows with COPY. To distribute a table, its owner can run ALTER TABLE with NO FORCE ROW LEVEL SECURITY before, and with FORCE ROW LEVEL SECURITY afterwards, all in one transaction. To load rows, use INSERT.',
+  ],
+  [
     /is not permitted to log in/,
     'Citus logs in to the datanodes as the current role. Give it LOGIN; it needs no password.',
   ],

@@ -26,6 +26,8 @@ import { isOldMap } from '../execute/old-map.ts';
 import type { Request } from '../session/request.ts';
 import type { SessionView } from '../session/session-view.ts';
 import { GTM, notSupported } from '../nodes.ts';
+import type { Course } from './changed-settings.ts';
+import { courseFor, settingsToFollow } from './code-settings.ts';
 import { runCitusCommand } from './distribute.ts';
 import { skipsExtension } from './extensions.ts';
 import { correctionOf, runCorrected } from './inserts.ts';
@@ -160,6 +162,9 @@ class CitusExecutor extends Executor {
 
   override run(request: Request): Promise<Buffer> {
     const { transaction } = this.context;
+    // Citus would not give its later connections what was passed on since the savepoint.
+    if (this.#passedOn !== null && firstWord(request) === 'release')
+      this.#passedOn = { ...this.#passedOn };
     if (this.#isToBeRaised && mayPrecedeLock(request)) return this.#raise(request);
     return transaction.awaitsSnapshot && this.#wantsSnapshots && firstWord(request) === 'lock'
       ? this.#lockFirst(request)
@@ -513,7 +518,8 @@ class CitusExecutor extends Executor {
       writes !== null ||
       isIsolated ||
       this.view.readsConsistently === true ||
-      hasSettingsToPassOn(transaction.state);
+      hasSettingsToPassOn(transaction.state) ||
+      (this.#courseOf(request, statement)?.toPassOn.size ?? 0) > 0;
     const { tables } = this.view.analyst;
     if (RUNS_CODE.test(firstWord(request)))
       refuseOwnCommits(request.text, tables, transaction.isSerializable);
@@ -537,7 +543,37 @@ class CitusExecutor extends Executor {
     return this.#onGtm(request, statement);
   }
 
+  #courseOf({ text, sample }: Request, statement: Statement): Course | null {
+    if (statement.kind === 'cluster' || statement.kind === 'routed') return null;
+    const sql = new SqlText(text.slice(0, PARSED_BYTES));
+    const word = fillsNewTable(sql) ? 'create table as' : sql.word(0);
+    return courseFor(sample ?? text, word, statement, this.view.analyst.tables);
+  }
+
+  /** Executes a statement on the gtm. Meanwhile Citus passes on the SET LOCAL commands of its code, if need be. */
   async #onGtm(request: Request, statement: Statement): Promise<Buffer> {
+    const course = this.#courseOf(request, statement);
+    if (course === null) return this.#checked(request, statement);
+    const { text, maxRows } = request;
+    const { transaction } = this.context;
+    const runsLater =
+      /^(?:prepare|declare)$/.test(firstWord(request)) || (maxRows > 0 && /\bfrom\b/i.test(text));
+    const names = await settingsToFollow(text, course, runsLater, this.context);
+    if (names.length === 0) return this.#checked(request, statement);
+    const { backend: gtm } = await transaction.on(GTM);
+    await gtm.run(`${PROPAGATE} = local`);
+    // The next statement passes these on again, because the code may restore them in another way.
+    const { settings } = this.#passedOn ?? transaction.state;
+    this.#passedOn = {
+      ...transaction.state,
+      settings: { ...settings, ...Object.fromEntries(names.map((name) => [name, ''])) },
+    };
+    const end = await this.#checked(request, statement);
+    await gtm.run(`${PROPAGATE} to default`);
+    return end;
+  }
+
+  async #checked(request: Request, statement: Statement): Promise<Buffer> {
     const { text, sample } = request;
     const definitions = refuseWrongAnswers(sample ?? text, statement, this.view.analyst);
     if (definitions.length === 0) return this.#send(request, statement, definitions);
@@ -634,6 +670,12 @@ function mayRunInBlock({ text }: Request, { kind }: Statement): boolean {
     : USES_ROWS.test(words[0]!) && !placesRows(text);
 }
 
+const hasQuery = (sql: SqlText): boolean =>
+  /^(?:\(|select|with|table|execute)$/.test(sql.word(sql.find(0, 'as') + 1));
+
+const fillsNewTable = (sql: SqlText): boolean =>
+  sql.word(0) === 'create' && sql.find(0, 'table', 'materialized') < 4 && hasQuery(sql);
+
 /** Whether a statement may use the rows of distributed tables, and can run in a transaction block. */
 function usesRows({ text }: Request, statement: Statement, tables: Tables): boolean {
   const { kind } = statement;
@@ -644,8 +686,7 @@ function usesRows({ text }: Request, statement: Statement, tables: Tables): bool
   if (kind === 'define' && DEFINES_ROWS.test(words())) return true;
   // Citus runs much that the default engine refuses.
   if (kind === 'refused' && /^alter table (?!.*\bconcurrently\b)/.test(words())) return true;
-  if (sql.word(0) === 'create')
-    return /^(?:\(|select|with|table|execute)$/.test(sql.word(sql.find(0, 'as') + 1));
+  if (sql.word(0) === 'create') return hasQuery(sql);
   return (
     /^(?:refresh|truncate)$/.test(sql.word(0)) ||
     (!isLocal && kind !== 'cluster' && USES_ROWS.test(sql.word(0)) && !placesRows(text))

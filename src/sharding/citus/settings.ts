@@ -32,6 +32,13 @@ const PASSED_ON = new RegExp(
 );
 export const PROPAGATE = 'set local citus.propagate_set_commands';
 
+/** Returns a setting's name as the session's state has it, or null if the datanodes do not need it. */
+export function neededName(written: string): string | null {
+  const lower = written.toLowerCase();
+  const name = ['TimeZone', ...SHAPING_VALUES].find((one) => one.toLowerCase() === lower) ?? lower;
+  return PASSED_ON.test(name) ? name : null;
+}
+
 export const hasSettingsToPassOn = ({ settings }: SessionState): boolean =>
   Object.keys(settings).some((name) => PASSED_ON.test(name));
 
