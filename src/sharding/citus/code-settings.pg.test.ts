@@ -164,6 +164,14 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
     expect([await value(one, count), await value(owner, count)]).toEqual([1, 2]);
   });
 
+  it('gives a deferred trigger the settings at the commit', async () => {
+    await owner.query(`create table later (id int); grant all on later to app;
+      create function tell() returns trigger language plpgsql as $$ begin raise 'saw %', seen(); end $$;
+      create constraint trigger tell after insert on later initially deferred for each row execute function tell()`);
+    const one = await session('begin', 'insert into later values (1)', LOCAL);
+    await expect(one.query('commit')).rejects.toThrow('saw 3');
+  });
+
   it('keeps a setting after RELEASE', async () => {
     const one = await session('begin', 'savepoint s', LOCAL, 'select 1', 'release s');
     expect(await value(one, 'select max(id) from dist where tenant = 7')).toBe(3);

@@ -23,7 +23,7 @@ import { logSequences } from '../execute/unlogged-sequences.ts';
 import type { Tables } from '../catalog/tables.ts';
 import { Unread } from '../catalog/unread.ts';
 import { isOldMap } from '../execute/old-map.ts';
-import type { Request } from '../session/request.ts';
+import { rewritten, type Request } from '../session/request.ts';
 import type { SessionView } from '../session/session-view.ts';
 import { GTM, notSupported } from '../nodes.ts';
 import type { Course } from './changed-settings.ts';
@@ -34,6 +34,7 @@ import { correctionOf, runCorrected } from './inserts.ts';
 import { Gate, type GateOptions } from './gate.ts';
 import { Hold, Pauses } from './hold.ts';
 import { awaitWriters, lockOnGtm, type TableLock } from './locks.ts';
+import { withOneTime } from './one-time.ts';
 import { fitsInBlock, refuseOwnCommits } from './procedures.ts';
 import { leavesNothing, readsShards } from './reads.ts';
 import { refuseSecondNode } from './serializable.ts';
@@ -128,6 +129,11 @@ class CitusExecutor extends Executor {
     view.loginSettings = SHAPING_VALUES;
     const { transaction } = context;
     transaction.finish = async () => {
+      // Deferred triggers get the settings that have changed since their statements.
+      if (this.#hasWritten && transaction.has(GTM) && view.analyst.tables.hasDeferredTriggers) {
+        if (view.isStale) await view.refresh();
+        await this.prepareTransaction(false);
+      }
       if (transaction.isSerializable && transaction.snapshotMap !== null)
         await refuseSecondNode(context, gate, this.#truncates);
       if (this.#hasWritten && transaction.hasMarks && transaction.has(GTM)) {
@@ -578,8 +584,16 @@ class CitusExecutor extends Executor {
     const definitions = refuseWrongAnswers(sample ?? text, statement, this.view.analyst);
     if (definitions.length === 0) return this.#send(request, statement, definitions);
     const checkAgain = await refuseWrongDefinitions(definitions, firstWord(request), this.context);
-    const end = await this.#send(request, statement, definitions);
-    await checkAgain().catch(this.#failAfter(() => end));
+    const { transaction } = this.context;
+    const isAlter = firstWord(request) === 'alter' && transaction.status !== 'I';
+    const timed = isAlter ? await withOneTime(text, definitions[0]!.statement, this.context) : null;
+    const sent = timed === null ? request : rewritten(request, timed.text);
+    const end = await this.#send(sent, statement, definitions);
+    const finish = async (): Promise<void> => {
+      await checkAgain();
+      for (const sql of timed?.defaults ?? []) await (await transaction.on(GTM)).backend.run(sql);
+    };
+    await finish().catch(this.#failAfter(() => end));
     return end;
   }
 
@@ -608,7 +622,7 @@ class CitusExecutor extends Executor {
       : this.forward(GTM, request, true));
     const { transaction } = context;
     if (transaction.has(GTM))
-      for (const one of definitions)
+      for (const one of definitions.filter(({ isComputed }) => !isComputed))
         await logSequences((await transaction.reach(GTM)).backend, one.statement, one.text);
     // The statement may be LISTEN or UNLISTEN.
     if (kind === 'gtm' && /listen/i.test(text)) view.changed();

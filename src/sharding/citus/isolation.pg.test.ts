@@ -439,6 +439,8 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
     const ADD = 'alter table empty add drawn float8 default random()';
     const TIME = 'alter table empty add at timestamptz default now()';
     const block = (...code: string[]): string => `do $$ begin ${code.join('; ')}; end $$`;
+    const FORCE =
+      'alter table empty owner to clerk, enable row level security, force row level security';
     const TWO_PHASES = 'perform pgxc_use_two_phases()';
     const columns = (): Promise<unknown> =>
       gtm.value("select relnatts from pg_class where relname = 'empty'");
@@ -451,8 +453,37 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
       ways([
         [block(FILL, ADD)],
         [block(FILL, TIME)],
+        [FILL, FORCE, 'set role clerk', ADD],
+        [FILL, FORCE, 'set role clerk', block(TIME)],
+        [
+          FILL,
+          'create domain drawn as uuid default gen_random_uuid()',
+          'alter table empty add c drawn',
+        ],
+        [FILL, "alter table empty add c timestamptz default 'now'::text::timestamptz"],
+        [
+          FILL,
+          "alter table empty alter id type timestamptz using left('now', id + 2)::timestamptz",
+        ],
+        [
+          FILL,
+          "set work_mem = '9MB'",
+          "alter table empty add c text default current_setting('work_mem')",
+        ],
+        [
+          FILL,
+          block("execute format('alter table %I add c uuid default gen_random_uuid()', 'empty')"),
+        ],
+        [
+          FILL,
+          block(
+            "execute format('alter table %I add c float8 default random()', 'empty')",
+            'commit',
+          ),
+        ],
+        [FILL, block(TIME, 'alter table empty alter at drop default')],
         [block("execute format('insert into %I values (1)', 'empty')", ADD)],
-        [block(FILL, ADD, 'delete from empty where drawn < 0.99')],
+        [block(FILL, ADD, 'delete from empty where drawn < 0')],
         [block(FILL, ADD, 'alter table empty rename to filled')],
         [block(FILL, ADD, TWO_PHASES, 'commit')],
         calling(`${FILL}; ${ADD}`),
@@ -486,7 +517,7 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
     it('is refused if the snapshot lacks the rows', async () => {
       const one = await session('begin isolation level repeatable read', 'select 1');
       await client.query(FILL);
-      expect(await failure(one.query(TIME))).toBe('0A000');
+      expect(await failure(one.query(block(TIME)))).toBe('0A000');
     });
 
     it.each(
@@ -498,10 +529,55 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
         ['set search_path = pg_catalog', block(ADD.replace('empty', 'public.empty'))],
         ['begin isolation level repeatable read', ADD, FILL, 'commit'],
         [block(FILL, 'alter table empty add n int default 7')],
+        [FILL, 'alter table empty add n int default floor(random())'],
+        [FILL, 'alter table empty alter id type text', 'alter table empty add n int'],
+        [FILL, "set app.n = '4'", "alter table empty add n text default current_setting('app.n')"],
+        [
+          FILL,
+          'begin isolation level serializable',
+          'alter table empty add n int default floor(random())',
+          'commit',
+        ],
+        [FILL, block("execute format('alter table %I add n int default 7', 'empty')")],
       ]),
     )('is added where no row gets such a value: %s', async (_, way) => {
       await session(...way);
       expect(await columns()).toBe('2');
+    });
+
+    it('keeps the rows and the policies of a table whose copies it has compared', async () => {
+      const one = await session(
+        FILL,
+        FORCE,
+        'set role clerk',
+        'alter table empty alter id type int8',
+      );
+      const count = 'select count(*)::int from empty';
+      expect([await value(one, count), await value(client, count)]).toEqual([0, 1]);
+    });
+
+    it.each(['replication', 'hash (id)'])('gives all rows one time, by %s', async (method) => {
+      await client.query(`drop table empty; create table empty (id int, n int) distribute by ${method};
+        insert into empty select generate_series(1, 20)`);
+      expect(await failure(client.query(block(TIME)))).toBe('0A000');
+      const one = await session(
+        'begin',
+        `${TIME} not null, add day timestamp default current_timestamp(3) + interval '1 day'`,
+        'alter table empty alter n type timestamptz using now()',
+      );
+      const now = await value(one, 'select now()::text');
+      await one.query('commit');
+      const timely = `select count(*) from %s where at = ''${now}'' and n = at and day > at`;
+      const counts = `select sum(result::int)::int from run_command_on_placements('empty', '${timely}')`;
+      expect(await value(client, counts)).toBe(method === 'replication' ? 60 : 20);
+      await client.query('insert into empty values (21)');
+      const later = `select at > '${now}' and day > at from empty where id = 21`;
+      expect(await value(client, later)).toBe(true);
+      await client.query("alter table empty add literal timestamptz default 'now'");
+      const literals = `select count(distinct result)::int
+        from run_command_on_placements('empty', 'select max(literal) from %s')`;
+      expect(await value(client, literals)).toBe(1);
+      expect(await failure(client.query(ADD))).toBe(method === 'replication' ? '0A000' : undefined);
     });
   });
 

@@ -42,6 +42,8 @@ const RUNS =
 export interface Definition {
   text: string;
   statement: Node;
+  /** Whether `text` is code that computes SQL, which may alter any table. */
+  isComputed?: boolean;
 }
 
 /** Literals do not matter for these checks, so all statements with one analysis have one result. */
@@ -84,9 +86,20 @@ function search(text: string, { kind }: Analysis, scope: Scope): Definition[] {
     else definitions.push({ text: one, statement: tree });
   }
   // Dynamic SQL shows only by its words.
-  const unlogging = [text, ...bodies].find((code) => /\bunlogged\b/i.test(code));
+  const code = [text, ...bodies].join('; ');
+  if (('DoStmt' in statement ? [text, ...bodies] : bodies).some(mayComputeDdl))
+    definitions.push({ text: code, statement, isComputed: true });
+  const unlogging = [text, ...bodies].find((one) => /\bunlogged\b/i.test(one));
   return unlogging === undefined ? definitions : [...definitions, { text: unlogging, statement }];
 }
+
+/** Whether code has an EXECUTE whose statement does not visibly begin as a query or a change of rows. */
+const mayComputeDdl = (code: string): boolean =>
+  /\bexecute\b/i.test(code) &&
+  (/\balter\b/i.test(code) ||
+    /\bexecute\b(?!\s*(?:format\s*\(\s*)?(?:'+|\$\w*\$)\s*(?:select|with|insert|update|delete|set)\b)/i.test(
+      code,
+    ));
 
 function checkQuery(text: string, statement: Node, scope: Scope): void {
   const query = 'PrepareStmt' in statement ? statement.PrepareStmt.query! : statement;

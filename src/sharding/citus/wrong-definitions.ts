@@ -1,32 +1,18 @@
-/** Refuses DDL after which a unique index would hold only within each shard, or the copies of a replicated table would differ. */
-import type { AlterTableStmt, ColumnDef, IndexElem, Node } from 'libpg-query';
-import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
-import { GTM, notSupported } from '../nodes.ts';
+/** Refuses DDL after which a unique index would hold only within each shard, or a column would depend on the node. */
+import type { IndexElem, Node } from 'libpg-query';
+import { callsIn } from '../catalog/routines.ts';
+import { isReplicated } from '../catalog/tables.ts';
+import { notSupported } from '../nodes.ts';
 import { computedColumns } from '../plan/definition-scope.ts';
 import { functionsIn, type Scope } from '../plan/inspect.ts';
 import { targetOf } from '../plan/plan.ts';
+import { mentionsTime } from '../plan/time.ts';
 import { lastName } from '../plan/tree.ts';
 import type { Context } from '../session/context.ts';
+import { watchColumns } from './filled-columns.ts';
 import type { Definition } from './wrong-answers.ts';
 
-const IS = 'operator(pg_catalog.=)';
-
-/** What shows that a table is empty: that it has no visible rows, that it has no pages, or nothing. */
-type Evidence = 'rows' | 'pages' | 'none';
-
-/** An ALTER TABLE that calls a function which may have another result on each node. */
-interface Filling {
-  /** As the statement names it. */
-  table: string;
-  /** Its OID before the statement, which may rename it. Null if it does not exist yet. */
-  oid: string | null;
-  routine: string;
-}
-
 /**
- * Citus computes a new column in each copy of a replicated table, which is right only while that is empty.
- * Code can fill it first, and so can a transaction for which the statement waits. The table is therefore
- * checked again afterwards, when it is locked.
  * @param all the DDL that a statement may run
  * @param word the statement's first word
  * @returns the check that has to follow the statement, in its transaction
@@ -37,21 +23,18 @@ export async function refuseWrongDefinitions(
   word: string,
   context: Context,
 ): Promise<() => Promise<void>> {
-  const { transaction } = context;
-  const keepsColumns = !all.some(({ text }) => /\b(?:drop|rename)\b/i.test(text));
-  const fillings: Filling[] = [];
-  for (const { statement } of all)
-    if ('AlterTableStmt' in statement)
-      fillings.push(...(await fillingsOf(statement.AlterTableStmt, keepsColumns, context)));
-    else refuseLocalIndex(statement, context.analyst());
-  if (fillings.length === 0) return async () => undefined;
-  const refuse = async (evidence: Evidence): Promise<void> => {
-    for (const one of fillings) await refuseFilling(one, evidence, context);
-  };
+  const scope = context.analyst();
+  for (const { statement } of all) refuseLocalIndex(statement, scope);
+  const filling = all.filter(({ statement, isComputed }) =>
+    'AlterTableStmt' in statement
+      ? computedColumns(statement.AlterTableStmt).length > 0
+      : isComputed,
+  );
   // No check can follow code that commits by itself, or that runs later.
-  await refuse(transaction.status === 'I' || /^(?:prepare|declare)$/.test(word) ? 'none' : 'rows');
-  // Code may have deleted rows by their new values, and an earlier snapshot lacks rows.
-  return () => refuse(word === 'alter' && !transaction.isolated ? 'rows' : 'pages');
+  if (context.transaction.status === 'I' || /^(?:prepare|declare)$/.test(word))
+    for (const one of filling) refuseUnchecked(one, scope);
+  else if (filling.length > 0) return watchColumns(filling.map(({ text }) => text).join(), context);
+  return async () => undefined;
 }
 
 function refuseLocalIndex(statement: Node, scope: Scope): void {
@@ -71,53 +54,32 @@ function refuseLocalIndex(statement: Node, scope: Scope): void {
   }
 }
 
-async function fillingsOf(
-  statement: AlterTableStmt,
-  keepsColumns: boolean,
-  { transaction, analyst }: Context,
-): Promise<Filling[]> {
-  const { tables } = analyst();
-  const { schemaname, relname } = statement.relation!;
-  const table = [schemaname ?? [], relname!].flat().map(quoteIdent).join('.');
-  const found: Filling[] = [];
-  for (const command of computedColumns(statement)) {
-    const routine = functionsIn(command, tables).find((one) => !tables.routines.isPortable(one));
-    if (routine === undefined) continue;
-    const { backend: gtm } = await transaction.on(GTM);
-    const { colname = '' } = (command.def as { ColumnDef: ColumnDef }).ColumnDef;
-    const [[oid = null, hasColumn] = []] = await gtm.run(
-      `select id::pg_catalog.oid, exists (select from pg_catalog.pg_attribute
-        where attrelid ${IS} id and attname ${IS} ${quoteLiteral(colname)})
-      from pg_catalog.to_regclass(${quoteLiteral(table)}) as id`,
-    );
-    // If the column exists, the command does nothing, or fails.
-    if (!keepsColumns || command.subtype !== 'AT_AddColumn' || hasColumn !== 't')
-      found.push({ table, oid, routine });
-  }
-  return found;
-}
+/** Code that computes an ALTER TABLE with a default or a conversion. */
+const COMPUTES_FILLING =
+  /\balter\s+table\b[^;]*\b(?:add\b[^;]*\bdefault|type\b[^;]*\busing)\b([^;]*)/gi;
 
-/** @throws ClientError 0A000 if the table is replicated, and not known to be empty */
-async function refuseFilling(
-  { table, oid, routine }: Filling,
-  evidence: Evidence,
-  { transaction }: Context,
-): Promise<void> {
-  const { backend: gtm } = await transaction.on(GTM);
-  const replicated = await gtm.run(
-    `select logicalrelid,
-      pg_catalog.pg_relation_size(pg_catalog.to_regclass(pg_catalog.shard_name(logicalrelid, shardid, false)))
-    from pg_catalog.pg_dist_partition join pg_catalog.pg_dist_shard using (logicalrelid)
-    where repmodel ${IS} 't' and logicalrelid::pg_catalog.oid ${IS} any (
-      array[${oid}, pg_catalog.to_regclass(${quoteLiteral(table)})]::pg_catalog.oid[])`,
-  );
-  for (const [name, bytes] of replicated) {
-    if (evidence === 'pages' && bytes === '0') continue;
-    if (evidence === 'rows' && (await gtm.run(`select from ${name} limit 1`)).length === 0)
-      continue;
-    throw notSupported(
-      `Citus would call ${routine} for each copy of replicated table ${name}`,
-      'Add the column without a default, then set the default, and update the rows with constants.',
+function refuseUnchecked({ text, statement }: Definition, scope: Scope): void {
+  const { tables } = scope;
+  const varies = (names: readonly string[], code: string, hasCopies: boolean): boolean =>
+    mentionsTime(code) ||
+    /\bcurrent_setting\b/i.test(code) ||
+    (hasCopies && names.some((name) => !tables.routines.isPortable(name)));
+  let isRefused: boolean;
+  if ('AlterTableStmt' in statement) {
+    const { relation } = statement.AlterTableStmt;
+    const named = tables.named(relation!.relname!);
+    const names = functionsIn(computedColumns(statement.AlterTableStmt), tables);
+    // The code may create the table.
+    const hasCopies = named.length === 0 || named.some(isReplicated);
+    isRefused =
+      (hasCopies || named.some(({ kind }) => kind !== 'local')) && varies(names, text, hasCopies);
+  } else
+    isRefused = [...text.matchAll(COMPUTES_FILLING)].some(([, rest]) =>
+      varies(callsIn(rest!), rest!, true),
     );
-  }
+  if (isRefused)
+    throw notSupported(
+      'Citus may compute other values on each node for an ALTER TABLE in code that commits or runs later',
+      'Run ALTER TABLE as a statement of its own.',
+    );
 }
