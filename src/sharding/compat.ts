@@ -7,6 +7,7 @@ import type { Sql } from '../engine/sql.ts';
 import type { Backend } from '../router/servers/backend.ts';
 import { SECRETS, SERVES_EARLIER } from './catalog/compat.ts';
 import { MAP_SETTING, SET_UP_DATANODE } from './catalog/datanode.sql.ts';
+import { guardGtmRows } from './catalog/gtm-rows.sql.ts';
 import { guardOldTables } from './catalog/guards.sql.ts';
 import { OWN_STATEMENT, type Proofs } from './catalog/proofs.ts';
 import { isReplicated, lookUp, type Relation, type Tables } from './catalog/tables.ts';
@@ -147,6 +148,7 @@ export class DatanodeSetUp {
       inBackground(SET_UP_DATANODE + (this.#hasEarlier ? SERVE_EARLIER : MEND_EARLIER)),
     );
     await guardOldTables(sql);
+    await guardGtmRows(sql);
     if (this.#hasEarlier === false) await sql.query(inBackground(DROP_EARLIER));
     this.#servesEarlier.set(
       database,

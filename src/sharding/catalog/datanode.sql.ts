@@ -4,6 +4,7 @@ import { markAsBuiltIn } from './catalog.sql.ts';
 import { SET_UP_CONTACT } from './contact.ts';
 import { SET_UP_COPIES } from './copies.sql.ts';
 import { BY_INDEX } from './definitions.sql.ts';
+import { setUpGtmRows } from './gtm-rows.sql.ts';
 import { SET_UP_GUARDS } from './guards.sql.ts';
 import { SET_UP_PROOFS } from './proofs.ts';
 import { SET_UP_VIEWS } from './views.sql.ts';
@@ -115,11 +116,12 @@ begin
   return resume;
 end $$;`;
 
-/** A superuser has to execute this in each database of a datanode, and then guardOldTables(). */
+/** A superuser has to execute this in each database of a datanode, and then guardOldTables() and guardGtmRows(). */
 export const SET_UP_DATANODE =
   SET_UP_PROOFS +
   SET_UP_VIEWS +
   SET_UP_GUARDS +
+  setUpGtmRows(MAP_SETTING) +
   SET_UP_COPIES +
   SET_UP_STAND_INS +
   SET_UP_CONTACT +

@@ -22,6 +22,10 @@ const FOREIGN_KEY = String.raw`(SELECT 1 FROM (\(SELECT|ONLY "|")|SELECT fk\."|(
 /** DDL within DO, which runs on every node. Building an index consults the planner. */
 const DDL = String.raw`(create|alter|reindex|cluster|analyze)\M`;
 
+/** A condition on the variable `context`, which has the error context without the lines of the check. */
+export const IS_CALLED_BY_CODE = `context ~ 'SQL |function' and context !~ '^SQL statement "${FOREIGN_KEY}'
+    and context !~* '^SQL statement "${DDL}' and not starts_with(context, 'SQL statement "${OWN_STATEMENT}')`;
+
 const IS_ARMED = `(select lanname = 'plpgsql' from pg_proc p join pg_language l on l.oid = prolang where p.oid = to_regproc('pgxc_check_reader'))`;
 
 /**
@@ -41,8 +45,7 @@ declare
 begin
   get diagnostics context = pg_context;
   context := regexp_replace(context, '^(PL/pgSQL function (pg_catalog\.)?pgxc_(refuse|check)_[^\n]*\n?)*', '');
-  if context ~ 'SQL |function' and context !~ '^SQL statement "${FOREIGN_KEY}'
-    and context !~* '^SQL statement "${DDL}' and not starts_with(context, 'SQL statement "${OWN_STATEMENT}') then
+  if ${IS_CALLED_BY_CODE} then
     raise assert_failure using message = 'a function, trigger or DO block cannot use distributed tables',
       detail = '${GUARD_DETAIL}', hint = 'Send its statements to the coordinator one by one.';
   end if;
@@ -98,10 +101,10 @@ end $$;`;
 
 const isNoMember = (row: string): string =>
   `not exists (select from pg_depend where classid = ${row}.tableoid and objid = ${row}.oid and deptype = 'e')`;
-/** The tables of extensions are not distributed. Materialized views are refreshed only on the gtm. */
+/** The tables of extensions have other guards (gtm-rows.sql.ts). Materialized views are refreshed only on the gtm. */
 const NEEDS_GUARDS = `relkind in ('r', 'p', 'm') and relpersistence <> 't' and c.oid >= ${FIRST_USER_OID}
   and relnamespace <> 'pg_catalog'::regnamespace and ${isNoMember('c')}`;
-const HAS_GUARDS = `exists (select from pg_statistic_ext where stxrelid = c.oid and stxname = ('pgxc_code_' || c.oid)::name offset 0)`;
+export const HAS_GUARDS = `exists (select from pg_statistic_ext where stxrelid = c.oid and stxname = ('pgxc_code_' || c.oid)::name offset 0)`;
 const LACKS_FULL_VIEW = `relkind <> 'm' and to_regclass('${FULL_VIEW}' || c.oid) is null`;
 
 /**
@@ -111,7 +114,8 @@ const LACKS_FULL_VIEW = `relkind <> 'm' and to_regclass('${FULL_VIEW}' || c.oid)
  */
 export const unlessQuiet = (call: string): string => `
   if current_setting('session_replication_role') <> 'replica' and (current_setting('transaction_isolation') <> 'read committed'
-    or exists (select from pg_event_trigger where evtname not in ('pgxc_guard_new_objects', 'pgxc_guard_extension'))) then
+    or exists (select from pg_event_trigger where evtname not in
+      ('pgxc_guard_new_objects', 'pgxc_guard_extension', 'pgxc_gtm_rows_start', 'pgxc_gtm_rows_end'))) then
     perform pgxc_quietly(${call});
     return;
   end if;`;
@@ -137,7 +141,7 @@ begin${unlessQuiet("format('pgxc_guard_table(%s)', relation::oid)")}
   perform pgxc_create_full_view(relation) from pg_class c where oid = relation and ${NEEDS_GUARDS} and ${LACKS_FULL_VIEW};
   -- CREATE TABLE LIKE copies the guard of the other table.
   for one in select stxnamespace::regnamespace as schema, stxname from pg_statistic_ext where stxrelid = relation
-    and stxnamespace <> 'pg_catalog'::regnamespace and (pg_get_statisticsobjdef_expressions(oid))[1] ~ '^pgxc_check_(caller|reader)[(]'
+    and stxnamespace <> 'pg_catalog'::regnamespace and (pg_get_statisticsobjdef_expressions(oid))[1] ~ '^pgxc_check_(caller|reader|gtm_rows)[(]'
   loop
     execute format('drop statistics %s.%I', one.schema, one.stxname);
   end loop;

@@ -3,6 +3,7 @@
  */
 import { quoteIdent, quoteLiteral } from '../../engine/quote.ts';
 import { familyOf, type Distribution, type Method } from './distribution.ts';
+import { REFERENCE_SYSTEMS } from './gtm-rows.sql.ts';
 import { Routines, type BuiltIn, type Routine } from './routines.ts';
 import { UNKNOWN_CODE, type Unread } from './unread.ts';
 
@@ -319,6 +320,13 @@ export class Tables {
     return (this.#datanodes ??= [
       ...new Set(this.relations.flatMap((one) => one.distribution?.nodes ?? [])),
     ]);
+  }
+
+  /** PostGIS's table of spatial reference systems, if the database has it. */
+  get referenceSystems(): Relation | undefined {
+    return this.named(REFERENCE_SYSTEMS).find(
+      ({ kind, columns }) => kind === 'local' && columns[0]?.name === 'srid',
+    );
   }
 
   get hasDeferredTriggers(): boolean {

@@ -5,11 +5,14 @@ import { GUARD_DETAIL, TOUCHED_SEQUENCES } from '../catalog/guards.sql.ts';
 import { GTM, notSupported, onAll } from '../nodes.ts';
 import type { Context } from '../session/context.ts';
 import type { Line } from '../session/line.ts';
+import { UNREPEATED, unrepeatedChanges } from './reference-systems.ts';
 
 type Uses = (string | null)[][];
 
-const queryFor = ({ node }: Line): string =>
-  node === GTM ? 'select * from pg_catalog.pgxc_touched()' : TOUCHED_SEQUENCES;
+const queryFor = ({ node }: Line, context: Context): string =>
+  node === GTM
+    ? `select * from pg_catalog.pgxc_touched()${unrepeatedChanges(context)}`
+    : TOUCHED_SEQUENCES;
 
 /** Gives the error of a datanode's guard the SQLSTATE feature_not_supported. */
 export const asRefusal = (error: unknown): unknown =>
@@ -41,7 +44,7 @@ export async function guarded<T>(
   transaction.onUse = (line) => {
     // A server resets the counts from time to time between transactions, so also after a restart().
     if (before.has(line) && line.backend.status !== 'I') return;
-    const uses = line.backend.run(queryFor(line));
+    const uses = line.backend.run(queryFor(line, context));
     // The statement itself fails then, too.
     uses.catch(() => undefined);
     before.set(line, uses);
@@ -69,13 +72,18 @@ export async function guarded<T>(
   return result;
 }
 
-async function compare(line: Line, before: Uses, { transaction }: Context): Promise<void> {
+async function compare(line: Line, before: Uses, context: Context): Promise<void> {
   const { backend, node } = line;
-  const undo = backend.status === 'E' ? `${transaction.afterError}; ` : '';
+  const undo = backend.status === 'E' ? `${context.transaction.afterError}; ` : '';
   const counts = new Map(before.map(([name, count]) => [name, Number(count)]));
-  const after = await backend.run(undo + queryFor(line));
+  const after = await backend.run(undo + queryFor(line, context));
   const [name] = after.find(([one, count]) => Number(count) > (counts.get(one) ?? 0)) ?? [];
   if (name === undefined) return;
+  if (name === UNREPEATED)
+    throw notSupported(
+      'a trigger, a rule or dynamic SQL cannot change the reference systems of PostGIS',
+      'Change the table in a statement of its own, so that the datanodes get the change.',
+    );
   // The next call of nextval() could take a cached value, which would not be counted.
   if (node !== GTM) await backend.run('discard sequences');
   throw refusedUse(name!, node);

@@ -36,6 +36,7 @@ import { nextValue } from './next-value.ts';
 import { isOldMap } from './old-map.ts';
 import { literal, withValues } from './parameter.ts';
 import { NOTHING, rewritten, type Request } from '../session/request.ts';
+import { withReferenceSystems } from './reference-systems.ts';
 import { DEADLOCK } from '../session/interrupts.ts';
 import type { SessionView } from '../session/session-view.ts';
 import { OutdatedPlan } from './revalidation.ts';
@@ -46,7 +47,7 @@ import { beginIsolated, takesSnapshot } from '../commit/snapshot.ts';
 import { replaceParameters, SqlText } from '../plan/sql-text.ts';
 import { runStatement } from './statement.ts';
 import { checkTransitionTables } from './statement-triggers.ts';
-import { GTM } from '../nodes.ts';
+import { GTM, notSupported } from '../nodes.ts';
 import { INSERTS, isHeldCursor, kindOf, locksRows, parseStatement } from '../plan/tree.ts';
 import { commitsItself, defersOnGtm, runCommitting, runDeferredTriggers } from './own-commits.ts';
 
@@ -150,6 +151,14 @@ class PostgresExecutor extends Executor {
   #byKind(request: Request, analysis: Exclude<Statement, { kind: 'refused' }>): Promise<Buffer> {
     const { context } = this;
     if ('callsOpaque' in analysis && analysis.callsOpaque) context.transaction.noteCode();
+    if ('time' in analysis && analysis.referenceSystems !== undefined) {
+      const { referenceSystems: table } = analysis;
+      if (commitsItself(request.text, this.view.analyst))
+        throw notSupported(`code that changes table "${table.name}" cannot end a transaction`);
+      const run = (): Promise<Buffer> =>
+        this.#byKind(request, { ...analysis, referenceSystems: undefined });
+      return context.transaction.within(() => withReferenceSystems(table, context, run));
+    }
     if (analysis.kind === 'gtm') return this.#local(request, analysis);
     if (analysis.kind === 'routed' || analysis.kind === 'planned') this.view.checkSettings(request);
     if (analysis.kind === 'execute') return this.#executePrepared(request, analysis.statement);
@@ -478,7 +487,10 @@ class PostgresExecutor extends Executor {
     if ('draws' in analysis) this.expectDraws(analysis.draws, request);
     if (this.view.analyst.tables.routines.useSequences(functions)) transaction.draws.expect();
     const isLocal =
-      analysis.kind === 'gtm' && analysis.time === null && !mentionsTime(request.text);
+      analysis.kind === 'gtm' &&
+      analysis.time === null &&
+      analysis.referenceSystems === undefined &&
+      !mentionsTime(request.text);
     if (isLocal && sql.word(0) !== 'create')
       return this.#local(request, { ...analysis, runsCode: analysis.runsCode || runsCode });
     // The gtm refuses to describe a statement whose columns have changed.

@@ -13,6 +13,7 @@ import { ClientError } from '../../wire/server.ts';
 import { citusCallIn } from '../execute/citus-functions.ts';
 import { plainStatementsOf } from './code-block.ts';
 import { usesNoDefinitions } from './definition-scope.ts';
+import { REFERENCE_SYSTEMS } from '../catalog/gtm-rows.sql.ts';
 import { keyText, nodeOf } from '../catalog/distribution.ts';
 import {
   CHANGES,
@@ -61,6 +62,8 @@ export interface Effects {
   draws: 'now' | 'default' | 'cursor' | null;
   /** The policies that must not apply to it. */
   misleading?: readonly Misleading[];
+  /** PostGIS's table of reference systems, if it may change that (execute/reference-systems.ts). */
+  referenceSystems?: Relation | undefined;
 }
 
 export type Analysis =
@@ -274,6 +277,7 @@ export class Analyst {
       found.functions.push(lastName(statement.CallStmt.funccall?.funcname));
       this.tables.routines.check(found.functions);
       if (this.tables.routines.useSequences(found.functions)) effects.draws = 'now';
+      effects.referenceSystems = referenceSystemsIn([], found.functions, this.tables);
     }
     if (kind === 'CopyStmt' || citusCallIn(statement) !== null) return planned;
     if (found.isLocal && !(effects.runsCode && isHeldCursor(statement))) {
@@ -311,8 +315,11 @@ export class Analyst {
         'DO cannot use the rows of distributed tables, or execute dynamic SQL',
         'Send the statements of the code to the coordinator one by one.',
       );
-    if (!DEFINES.test(text))
-      return this.#onGtm(text, callsIn(text), { runsCode: true, time: null, draws: 'now' }, true);
+    if (!DEFINES.test(text)) {
+      const referenceSystems = referenceSystemsIn([], callsIn(text), this.tables, text);
+      const effects = { runsCode: true, time: null, draws: 'now', referenceSystems } as const;
+      return this.#onGtm(text, callsIn(text), effects, true);
+    }
     if (/\b(?:insert\s+into|temp|temporary)\b/i.test(text))
       throw notSupported('DO cannot both execute DDL and store rows or temporary objects');
     return { kind: 'define' };
@@ -481,6 +488,27 @@ function drawsOf(statement: Node, found: Inspection, { routines }: Tables): Effe
   return drawing.length > 0 ? 'default' : null;
 }
 
+const CHANGES_REFERENCE_SYSTEMS = new RegExp(
+  String.raw`\b(?:into|update|delete\s+from|copy)\s+(?:only\s+)?(?:\S+\.)?"?${REFERENCE_SYSTEMS}\b`,
+  'i',
+);
+
+/** Returns PostGIS's table if it is a target, also through a view, or if the functions or the code may change it. */
+function referenceSystemsIn(
+  targets: readonly Relation[],
+  functions: readonly string[],
+  tables: Tables,
+  code = '',
+): Relation | undefined {
+  const table = tables.referenceSystems;
+  if (table === undefined) return undefined;
+  if (targets.some(({ oid, definition }) => oid === table.oid || definition?.includes(table.name)))
+    return table;
+  return CHANGES_REFERENCE_SYSTEMS.test(`${code} ${tables.routines.codeOf(functions)}`)
+    ? table
+    : undefined;
+}
+
 function effectsOf(statement: Node, found: Inspection, tables: Tables): Effects {
   const { runsCode, functions, targets } = found;
   const hasDefault = targets.some((one) => defaultsOf(statement, one).some(mentionsTime));
@@ -488,6 +516,7 @@ function effectsOf(statement: Node, found: Inspection, tables: Tables): Effects 
     runsCode,
     callsOpaque: tables.routines.areOpaque(functions),
     draws: drawsOf(statement, found, tables),
+    referenceSystems: referenceSystemsIn(targets, functions, tables),
     time: hasDefault ? 'default' : functions.some(isTimeFunction) ? 'text' : null,
   };
 }

@@ -270,6 +270,8 @@ function checkPolicies(table: Relation, { tables, path }: Scope): void {
 /** No server lists custom settings, so such a setting could stay on its datanode. */
 const SETS_COMPUTED = /\bset_config"?\s*\((?!\s*'+[^'\\]+'+\s*(?:::\s*\w+\s*)?,)/i;
 
+const ACTS_ON_GTM = /^(?:nextval|pg_notify|lo_(?:create?|from_bytea|import))$/;
+
 /** Checks the rules, triggers, constraints and defaults that run when a table's rows change. */
 function checkTarget(target: Relation, tables: Tables): void {
   if (target.kind !== 'local' && target.definition !== null)
@@ -303,9 +305,9 @@ function checkTarget(target: Relation, tables: Tables): void {
           `trigger function ${trigger} may change the distribution column of table "${name}"`,
           'Distribute the table by another column.',
         );
-      if (routines.reachedFrom([trigger]).some((one) => /^(?:nextval|pg_notify)$/.test(one)))
+      if (routines.reachedFrom([trigger]).some((one) => ACTS_ON_GTM.test(one)))
         throw notSupported(
-          `trigger function ${trigger} cannot use sequences or notifications on a datanode`,
+          `trigger function ${trigger} cannot use sequences, notifications or large objects on a datanode`,
         );
     }
   }
