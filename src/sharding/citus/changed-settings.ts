@@ -80,6 +80,7 @@ function namesFor(written: string): Set<string> {
 
 const SET =
   /^(re)?set\s+(?:(local)\s+|session\s+(?!authorization))?(time\s+zone|[\p{L}\p{N}_$."%]*)/iu;
+const CURSOR = /(\S+)\s+(?:(?:no\s+)?scroll\s+)?cursor\b|^open\s+([^\s(]+)/i;
 const SET_CONFIG = /^\s*'([^']+)'\s*(?:::\s*\w+\s*)?$/;
 
 /** @param isAlone whether the command is a query text of its own. Citus passes on the whole text. */
@@ -114,6 +115,8 @@ class Search {
     const catches = words.some((word, at) => word === 'exception' && words[at + 1] === 'when');
     /** The statements so far, and those of each loop that has begun. */
     const levels: Course[][] = [[]];
+    /** The query of a cursor runs where later statements name it. */
+    const cursors = new Map<string, Course>();
     for (let from = 0, at = 0, cases = 0; at <= words.length; at += 1) {
       const word = words[at] ?? ';';
       if (word === 'case' && at > from && words[at - 1] !== 'end') cases += 1;
@@ -122,7 +125,11 @@ class Search {
       if (!isBranch && !/^(?:;|begin|loop)$/.test(word)) continue;
       const isEnd = word === 'loop' && words[at - 1] === 'end';
       if (word === 'loop' && !isEnd) levels.push([]);
-      const one = this.#ofStatement(sql.slice(from, at), blocks > 0);
+      const text = sql.slice(from, at);
+      const fetched = wordsIn(text).map((name) => cursors.get(name) ?? NOTHING);
+      const one = inTurn([...fetched, this.#ofStatement(text, blocks > 0)]);
+      const [, declared, opened] = CURSOR.exec(text) ?? [];
+      for (const name of wordsIn(declared ?? opened ?? '')) cursors.set(name, one);
       // Citus forgets SET LOCAL at the end of a subtransaction.
       levels.at(-1)!.push(catches && blocks > 1 ? forgotten(one) : one);
       if (isEnd && levels.length > 1) levels.at(-2)!.push(repeated(levels.pop()!));
@@ -171,12 +178,18 @@ class Search {
   #ofQuery(sql: SqlText, words: readonly string[]): Course {
     const { routines } = this.#tables;
     const text = words.map((word, at) => (word === '"' ? sql.slice(at, at + 1) : word)).join(' ');
-    const relations = [...new Set(wordsIn(text))].flatMap((word) => this.#tables.named(word));
+    const named = new Set(wordsIn(text));
+    for (const name of named)
+      for (const { definition } of this.#tables.named(name))
+        for (const word of wordsIn(definition ?? '')) named.add(word);
+    const relations = [...named].flatMap((word) => this.#tables.named(word));
     const writes = CHANGES_ROWS.test(text) || words[0] === 'alter';
     // The gtm reads its own copy of a replicated table.
     const usesDatanodes =
       routines.namesTables(text.replaceAll(' . ', '.')) &&
-      relations.some((one) => one.kind !== 'local' && (writes || !isReplicated(one)));
+      relations.some(
+        (one) => one.isUnread || (one.kind === 'table' && (writes || !isReplicated(one))),
+      );
     const calls: Course[] = [];
     const opened: number[] = [];
     // A call follows those in its arguments.

@@ -13,8 +13,10 @@ create table plans (tenant int) distribute by replication;
 insert into dist values (5, 1), (5, 2), (7, 3);
 insert into plans values (5), (7);
 create table inbox (tenant int, seen text);
+create view letters as table inbox;
+create view documents with (security_invoker) as table dist;
 create role app login;
-grant all on dist, plans, inbox to app;
+grant all on dist, plans, inbox, letters, documents to app;
 ${['dist', 'plans']
   .map(
     (table) => `alter table ${table} enable row level security;
@@ -69,6 +71,12 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
     [`x = seen(); ${CONFIG}; return x`, '1 2'],
     [`${CONFIG}; return (select max(tenant) from plans)`, '7'],
     [`perform set_config('work_mem', '8MB', true); update dist set id = id; return seen()`, '1 2'],
+    [`${CONFIG}; return (select count(*) from letters where tenant < 0)`, '0'],
+    [`${CONFIG}; execute 'select count(*) from inbox where tenant < 0' into x; return x`, '0'],
+    [
+      `declare c cursor for select ${SEEN}; begin ${LOCAL}; open c; fetch c into x; close c; return x; end`,
+      '3',
+    ],
   ])('runs %s', async (code, expected) => {
     await define(code);
     for (const begin of ['begin', 'begin isolation level repeatable read']) {
@@ -92,6 +100,8 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
     `${CONFIG}; execute format('delete from %I', 'dist')`,
     `perform set_config('app.' || 'tenant', '7', true); return seen()`,
     'perform login(t); return seen()',
+    `${CONFIG}; delete from public.documents`,
+    `declare c cursor for select id from dist; begin ${CONFIG}; open c; fetch c into x; return x; end`,
     'set app.tenant = 7; return seen()',
     'reset app.tenant; return seen()',
     `x = 'set local app.tenant = 7'; execute x; return seen()`,
@@ -170,6 +180,21 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
       create constraint trigger tell after insert on later initially deferred for each row execute function tell()`);
     const one = await session('begin', 'insert into later values (1)', LOCAL);
     await expect(one.query('commit')).rejects.toThrow('saw 3');
+  });
+
+  it('refuses SET LOCAL in SQL, whose whole body Citus would pass on', async () => {
+    await owner.query(
+      `create function plain() returns text language sql as '${LOCAL}; select seen()'`,
+    );
+    expect(await failure((await session()).query('select plain()'))).toBe('0A000');
+  });
+
+  it('follows a procedure with parameters', async () => {
+    await owner.query(`create procedure peek(t int, inout x text) language plpgsql
+      as $$ begin execute format('set local app.tenant = %L', t); x = seen(); end $$`);
+    const one = await session('reset app.tenant');
+    expect(await value(one, 'call peek($1, null)', [7])).toBe('3');
+    expect(await value(one, 'call peek($1, null)', [5])).toBe('1 2');
   });
 
   it('keeps a setting after RELEASE', async () => {
