@@ -48,6 +48,9 @@ function withOneTimeInCode(code: string, context: Context): string {
   });
 }
 
+const addedColumns = (table: Relation, old: Relation | undefined): Column[] =>
+  table.columns.filter(({ number }) => !old?.columns.some((one) => one.number === number));
+
 /** Undoes withOneTime() for the rows that are inserted later. */
 async function restoreDefaults(
   table: Relation,
@@ -87,7 +90,9 @@ export async function mendComputedValues(
   );
   const names = new Set<unknown>();
   walk(commands, (kind, { colname }) => void (kind === 'ColumnDef' && names.add(colname)));
-  const added = table.columns.filter(({ name }) => names.has(name));
+  // IF NOT EXISTS may name a column that the table has.
+  const old = before.relations.find(({ oid }) => oid === table.oid);
+  const added = addedColumns(table, old).filter(({ name }) => names.has(name));
   functions.push(...added.flatMap((one) => callsIn(one.default ?? '')));
   await restoreDefaults(table, added, context);
   await fillAlike(table, added, context);
@@ -109,9 +114,7 @@ async function mendAfterCode(code: string, before: Tables, context: Context): Pr
   for (const table of context.analyst().tables.relations) {
     const old = former.get(table.oid);
     if (table.kind !== 'table' || old === undefined || !locked.has(table.oid)) continue;
-    const added = table.columns.filter(
-      ({ number }) => !old.columns.some((one) => one.number === number),
-    );
+    const added = addedColumns(table, old);
     const expressions = [...added.map((one) => one.default ?? ''), ...conversions];
     await restoreDefaults(table, added, context);
     await fillAlike(table, added, context);

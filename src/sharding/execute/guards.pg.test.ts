@@ -302,6 +302,43 @@ describe.each(suiteVersions(15))('PostgreSQL %i', (version) => {
     });
   });
 
+  describe('ADD COLUMN with the time as its default', () => {
+    const ADD = 'alter table t add if not exists at timestamptz default now()';
+    const FILL = 'insert into t select i, to_timestamp(i) from generate_series(1, 9) i';
+    const KEPT = 'select count(*) from t where at = to_timestamp(id)';
+
+    it('keeps the values of a column that exists', async () => {
+      await run(
+        `create table t (id int, at timestamptz default now()) distribute by hash (id); ${FILL}`,
+      );
+      for (const sql of [ADD, `begin; alter table t alter at set not null; ${ADD}; commit`]) {
+        await run(sql);
+        expect(await run(KEPT)).toEqual(['9']);
+      }
+    });
+
+    it('keeps those of a column that was added while it waited', async () => {
+      await run('create table t (id int) distribute by hash (id)');
+      await run(`begin; ${ADD}; ${FILL}`);
+      const repeated = run(ADD, await cluster.session());
+      await cluster.shards.servers
+        .get(GTM)!
+        .until('select count(*) > 0 from pg_locks where not granted', 'true');
+      await run('commit');
+      await repeated;
+      expect(await run(KEPT)).toEqual(['9']);
+    });
+
+    it("keeps those of a child's own column", async () => {
+      await run(`create table parent (id int) distribute by hash (id);
+        create table t (at timestamptz) inherits (parent); ${FILL}`);
+      expect(await failure(run('alter table parent add at timestamptz default now()'))).toBe(
+        REFUSED,
+      );
+      expect(await run(KEPT)).toEqual(['9']);
+    });
+  });
+
   it('refuses to set the modes of a transaction as settings, and says how to set them', async () => {
     await expect(run('begin; set transaction_read_only = 0')).rejects.toMatchObject({
       code: REFUSED,

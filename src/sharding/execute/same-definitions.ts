@@ -127,10 +127,36 @@ export async function fillAlike(
     const [name, relation] = [quoteIdent(column.name), fullName(table)];
     const stored = await firstRows(table, name, () => 'true', context);
     if (new Set(stored.flat()).size <= (varies ? 1 : 0)) continue;
+    if (!(await isNewEverywhere(table, column, context))) continue;
     const type = column.type + collateClause(column);
     const sql = `alter table ${relation} alter ${name} type ${type} using ${await constantFor(value, context)}`;
     await valuesOn(nodes, sql, context);
   }
+}
+
+/**
+ * Whether the column has no values but those of its default. Another transaction may have added it while
+ * this one waited for the lock.
+ * @throws ClientError if only a child had it, whose values must stay
+ */
+async function isNewEverywhere(
+  table: Relation,
+  { name }: Column,
+  context: Context,
+): Promise<boolean> {
+  const { backend: gtm } = await context.transaction.on(GTM);
+  const oids = withChildren(table, context).map(({ oid }) => oid);
+  const [[isNew, isMerged] = []] = await gtm.run(
+    `select pg_catalog.bool_and(pg_catalog.age(xmin) operator(pg_catalog.<=) 0),
+      pg_catalog.bool_or(attislocal and not attrelid ${EQ} '${table.oid}')
+    from pg_catalog.pg_attribute where attrelid ${EQ} any ('{${oids.join()}}') and attname ${EQ} ${quoteLiteral(name)}`,
+  );
+  if (isNew === 't' && isMerged === 't')
+    throw notSupported(
+      `a child of table "${table.name}" has column "${name}" already, so its default cannot be computed for the other rows`,
+      'Add the column with a constant as its default, and then set the default.',
+    );
+  return isNew === 't';
 }
 
 /**
