@@ -34,7 +34,7 @@ begin
     and not exists (select from pg_event_trigger join pg_proc p on p.oid = evtfoid
       where not starts_with(evtname, 'pgxc_') and proname = substring(context from '([^ ."]+)"?[(][)] line [^\n]*$')) then
     raise assert_failure using message = format('stored code cannot use %s on a datanode, because its rows are on the gtm', name),
-      detail = '${GUARD_DETAIL}', hint = 'Run the code in a statement that uses no distributed table.';
+      detail = '${GUARD_DETAIL}', hint = 'Run the code in a statement that uses no distributed table, and has no DDL.';
   end if;
   return false;
 end $$;`;

@@ -81,6 +81,7 @@ function namesFor(written: string): Set<string> {
 const SET =
   /^(re)?set\s+(?:(local)\s+|session\s+(?!authorization))?(time\s+zone|[\p{L}\p{N}_$."%]*)/iu;
 const CURSOR = /(\S+)\s+(?:(?:no\s+)?scroll\s+)?cursor\b|^open\s+([^\s(]+)/i;
+const BUILDS_NOTHING = /^(?:raise|assert|insert|update|delete|return)$/;
 const SET_CONFIG = /^\s*'([^']+)'\s*(?:::\s*\w+\s*)?$/;
 
 /** @param isAlone whether the command is a query text of its own. Citus passes on the whole text. */
@@ -151,9 +152,12 @@ class Search {
         : [],
     );
     const executes = isProcedural && words.includes('execute');
-    // A string may also be executed later, from a variable.
-    const sets = (isProcedural ? strings : [])
-      .flatMap((one) => one.split(/;\s*/))
+    // A string may also be executed later, from a variable. One that continues a command is no SET.
+    const mayBuild = isProcedural && (executes || !BUILDS_NOTHING.test(words[0] ?? ''));
+    const begins = (i: number): boolean =>
+      i === 0 ? !sql.slice(0, words.indexOf("'")).includes('||') : /;\s*$/.test(strings[i - 1]!);
+    const sets = (mayBuild ? strings : [])
+      .flatMap((one, i) => one.split(/;\s*/).slice(begins(i) ? 0 : 1))
       .filter((one) => SET.test(one) && (executes || /=|\sto\s/i.test(one)))
       .map((one) =>
         courseOfSet(

@@ -114,6 +114,17 @@ describe.skipIf(!citus)(`with Citus${citus ? '' : ` (${NO_CITUS})`}`, () => {
     expect(await value(owner, 'select seen()')).toBe('1 2 3');
   });
 
+  it.each([
+    `execute 'update dist' || ' set ' || 'id' || ' = 0 where false'`,
+    `x = 'update dist '; x = x || format('set %I = 0 where false', 'id'); execute x`,
+    `raise notice 'Set % to %', t, t`,
+    `if t is null then raise 'Set app.tenant to a value first'; end if`,
+  ])('takes no other text for SET: %s', async (code) => {
+    await define(`${code}; return seen()`);
+    const one = await session();
+    expect(await value(one, 'select f(7)')).toBe(await value(one, 'select seen()'));
+  });
+
   it('looks at the order of the calls in a statement', async () => {
     await define(`x = seen(); ${CONFIG}; return x`);
     const one = await session();

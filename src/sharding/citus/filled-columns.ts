@@ -29,6 +29,8 @@ from pg_catalog.pg_attribute join pg_catalog.pg_type t on t.oid ${IS} atttypid
 where attrelid ${IS} ${oid} and attnum operator(pg_catalog.>) ${number} and not attisdropped and attgenerated ${IS} ''`;
 
 const CLOCK_WORD = /'\s*(?:now|today|tomorrow|yesterday)\b/i;
+const NAMES_LOCAL_THINGS =
+  /::reg(?:class|collation|config|dictionary|namespace|oper(?:ator)?|proc(?:edure)?|role|type|database)\b|(?<!::)\b(?:current|session)_/i;
 const DIVISION_BY_ZERO = '22012';
 
 interface Table {
@@ -88,12 +90,13 @@ export async function watchColumns(code: string, context: Context): Promise<() =
 
 /** @param countsVolatile false if an expression is right in giving each row another value */
 function dependsOnNode(expression: string, countsVolatile: boolean, routines: Routines): boolean {
-  const calls = callsIn(expression.replaceAll(/'[^']*'|::[\w ]+\(/g, ' '));
+  const bare = expression.replaceAll(/'[^']*'/g, ' ');
+  const calls = callsIn(bare.replaceAll(/::[\w ]+\(/g, ' '));
   if (!countsVolatile && calls.some((name) => routines.isVolatile(name))) return false;
   return (
-    mentionsTime(expression) ||
+    mentionsTime(bare) ||
     CLOCK_WORD.test(expression) ||
-    /::reg|\b(?:current|session)_/i.test(expression) ||
+    NAMES_LOCAL_THINGS.test(bare) ||
     calls.some(
       (name) => routines.named(name).length > 0 || !(routines.isPortable(name) || name === 'zone'),
     )
