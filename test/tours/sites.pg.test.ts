@@ -102,6 +102,7 @@ hosts: { h1: { address: 127.0.0.1, port: ${b.firstPort} } }
 groups:
   main:
     storage: local
+    router: { rw: ${b.firstPort + 35}, ro: ${b.firstPort + 36}, split: ${b.firstPort + 37} }
     members: { n1: { role: primary, port: ${b.firstPort + 20} } }
 `);
   await follows(a, b, 'n1');

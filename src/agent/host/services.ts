@@ -293,6 +293,8 @@ export const servicesOf = (
           const own = status()?.groups.find(({ name }) => name === parseProxyId(group).group);
           return own && tenureOf(own);
         },
+        isStandbySite: () =>
+          view.groups.get(parseProxyId(group).group)?.record.standbySite === true,
         onNews,
         dir,
         feed: feedFolder(home, cluster, host),

@@ -49,6 +49,8 @@ export interface RouterRunnerOptions extends RouterPlace {
   address?: () => string | undefined;
   /** See tenureOf(). Undefined until the agent has a status. */
   tenure: () => string | undefined;
+  /** Whether the group is on a standby site, and so has no primary. */
+  isStandbySite?: () => boolean;
   /** Called when a login that has passed changes the report. */
   onNews: () => void;
   tell: (event: EventDraft) => void;
@@ -267,7 +269,15 @@ export class RouterRunner {
     let failure: ErrorReport | null = null;
     try {
       if (config.kind === 'pgbouncer') await this.#checkPgBouncer(config);
-      else (await this.connect('postgres', undefined, config, CHECK_APPLICATION))?.destroy();
+      else {
+        const readsOnly = this.#options.isStandbySite?.() === true;
+        const endpoints = config.endpoints.filter(
+          ({ endpoint }) => !readsOnly || endpoint === 'read',
+        );
+        (
+          await this.connect('postgres', undefined, { ...config, endpoints }, CHECK_APPLICATION)
+        )?.destroy();
+      }
     } catch (error) {
       if (isOutOfDescriptors(error)) return;
       failure = toReport(error);
