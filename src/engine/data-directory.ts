@@ -260,10 +260,16 @@ const lastUse = task('last-use', async ({ dataDir }: Place) => {
     keptText(join(dataDir, 'PG_VERSION')),
     keptText(join(dataDir, CONFIG_FILE)),
   ]);
-  return version === null || config === null ? null : { major: Number(version), config };
+  const control = await readControlFile(dataDir).catch(() => null);
+  if (version === null || config === null || control === null) return null;
+  // A server that did not start with changed settings has run with the former ones.
+  const { maxPreparedTransactions, maxLocksPerTransaction } = control.limits;
+  const inForce = `max_prepared_transactions = ${maxPreparedTransactions}
+max_locks_per_transaction = ${maxLocksPerTransaction}`;
+  return { major: Number(version), config: `${config}\n${inForce}\n` };
 });
 
-/** The major version of the data, and their pgorbit.conf; null if they lack one of them. */
+/** The major version of the data, and the configuration with which they ran; null if they are incomplete. */
 export const lastUseOf = (
   account: Account,
   dataDir: string,

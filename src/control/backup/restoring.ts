@@ -58,7 +58,7 @@ export async function makeWay(control: Control, cluster: string): Promise<void> 
   if ((await readCluster(control.home, cluster)) === null) return;
   if (!(await isHalfRestored(control.home, cluster))) {
     throw new PgorbitError('unsafe', `there is a cluster ${cluster} already`, {
-      hint: 'choose another name or another PGORBIT_HOME; only --in-place restores into an existing cluster',
+      hint: 'choose another name or another PGORBIT_HOME; only --in-place restores into an existing cluster. If an interrupted restore has made it, `pgorbit up` continues',
     });
   }
   await clearHalfRestored(control, cluster);

@@ -29,9 +29,9 @@ const LIMITS: Readonly<Record<string, number>> = {
 const isOn = (value = 'off'): boolean => /^(?:on|t|y|1)/i.test(value);
 const isLogical = (value = ''): boolean => value.toLowerCase() === 'logical';
 
-function lackingSettings(
+export function lackingSettings(
   written: Readonly<Record<string, string>>,
-  { major, settings }: InImage,
+  { major, settings }: Pick<InImage, 'major' | 'settings'>,
 ): [name: string, value: string][] {
   const wanted = { ...DEFAULT_SETTINGS(major), ...written };
   const libraries = librariesIn(wanted[PRELOADED] ?? '');

@@ -15,6 +15,7 @@ import { addressesOf, newSite, siteFollowerName } from '../../decide/site/docume
 import type { SiteDocument } from '../../model/site.ts';
 import { withNamedCluster } from '../../common/client/cluster.ts';
 import type { Control } from '../../common/control.ts';
+import { lackingSettings } from '../change/older-manifest.ts';
 import { ownAuthority } from '../machine/identity.ts';
 import type { ClusterFile } from '../../contract/home.ts';
 
@@ -67,6 +68,14 @@ export async function checkFounding(
       control.progress.warn(
         `group ${name} of ${standbyOf} is not copied: ${spec.cluster} can't take over from it`,
       );
+    for (const { name, settings, isDatanode } of Object.values(spec.groups)) {
+      const used = new Map(Object.entries(original.groups[name]!.settings));
+      const lacking = isDatanode ? [] : lackingSettings(settings, { major, settings: used });
+      if (lacking.length > 0)
+        control.progress.warn(
+          `group ${name} would take over without these settings of ${standbyOf}, on which data can depend: ${lacking.map((one) => one.join(': ')).join('; ')}`,
+        );
+    }
     if (other !== null && other !== major)
       throw new PgorbitError(
         'unsafe',
