@@ -213,6 +213,9 @@ export async function signalCeph(
     const id = commandOf(pid).includes(join(dir, 'ceph.conf')) ? identify(pid) : null;
     if (id === null) continue;
     sendSignal(pid, signal);
-    if (signal === 'SIGKILL') await until(() => !isAlive(id), 30_000, 10);
+    // The first thread can be a zombie while the others still hold the lock of that file.
+    const hasEnded = async (): Promise<boolean> =>
+      !isAlive(id) && (await readdir(`/proc/${pid}/task`).catch(() => [])).length <= 1;
+    if (signal === 'SIGKILL') await until(hasEnded, 30_000, 10);
   }
 }
