@@ -152,7 +152,8 @@ function reported(
 
 /**
  * The current host continues to archive unless it is lost, may not archive any more, or can't use
- * the repository. A standby's host is the last resort, and hands back when it can. Null while no host can be assigned.
+ * the repository. A standby's host is the last resort, and hands back when it can. Null while no
+ * host can be assigned.
  */
 function chooseHost(
   context: Context,
