@@ -371,7 +371,6 @@ const hasAdvisoryLock = ({ connection }: Backend, loan: Loan): Promise<boolean> 
   runOn(loan)(`select 1 from pg_catalog.pg_locks
     where locktype operator(pg_catalog.=) 'advisory' and pid operator(pg_catalog.=) ${connection.pid}`).then(
     (rows) => rows.length > 0,
-    () => false,
   );
 
 async function outwaitLocks<T>(ask: () => Promise<T>): Promise<T> {
